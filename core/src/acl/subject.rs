@@ -4,7 +4,10 @@ use std::net::IpAddr;
 
 use super::{ALLOW, Acl, Acls, CLUSTER, LITERAL, Operation, Resource, host::Host};
 use crate::{
-    config::StaticConfig, forwarding::Principal, protocol::private::Permission, sorted::SortedSet,
+    config::{StaticConfig, broker_keys},
+    forwarding::Principal,
+    protocol::private::Permission,
+    sorted::SortedSet,
 };
 
 const ANY_PRINCIPAL: &str = "User:*";
@@ -19,13 +22,13 @@ pub(crate) struct Authorizer {
 impl Authorizer {
     /// Returns `None` if authorization is off.
     pub(crate) fn of(config: &StaticConfig) -> Option<Self> {
-        let text = |name| config.text(name).unwrap_or_default().trim();
-        (!text("authorizer.class.name").is_empty()).then(|| Self {
-            super_users: text("super.users")
+        let text = |setting| config.get::<String>(setting).unwrap_or_default();
+        (!text(broker_keys::AUTHORIZER_CLASS_NAME).is_empty()).then(|| Self {
+            super_users: text(broker_keys::SUPER_USERS)
                 .split(';')
                 .map(|user| user.trim().to_owned())
                 .collect(),
-            allow_if_no_acl: text("allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true"),
+            allow_if_no_acl: config.get(broker_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND) == Some(true),
         })
     }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::{
-    config::redacted,
+    config::{broker_keys, redacted},
     ids::{NodeId, Uuid},
     planted::PlantedSet,
     protocol,
@@ -55,7 +55,9 @@ impl BrokerConfig {
 
     /// Returns the entries of `controller.quorum.bootstrap.servers`.
     pub(crate) fn bootstrap_servers(&self) -> impl Iterator<Item = &str> {
-        let list = self.properties.get("controller.quorum.bootstrap.servers");
+        let list = self
+            .properties
+            .get(broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name());
         list.into_iter()
             .flat_map(|list| list.split(','))
             .map(str::trim)
@@ -74,12 +76,15 @@ impl BrokerConfig {
     /// named, it is the one named after `security.inter.broker.protocol`, as in Kafka, or else the first.
     #[must_use]
     pub fn inter_broker_listener(&self) -> &str {
-        if let Some(named) = self.properties.get("inter.broker.listener.name") {
+        if let Some(named) = self
+            .properties
+            .get(broker_keys::INTER_BROKER_LISTENER_NAME.name())
+        {
             return named;
         }
         let protocol = self
             .properties
-            .get("security.inter.broker.protocol")
+            .get(broker_keys::SECURITY_INTER_BROKER_PROTOCOL.name())
             .map_or("PLAINTEXT", |name| name.trim());
         let mut listeners = self
             .listeners
@@ -104,7 +109,9 @@ impl BrokerConfig {
     /// Returns the listener whose security settings apply to connections to controllers: the first of `controller.listener.names`.
     #[must_use]
     pub fn dialled_controller_listener(&self) -> &str {
-        let names = self.properties.get("controller.listener.names");
+        let names = self
+            .properties
+            .get(broker_keys::CONTROLLER_LISTENER_NAMES.name());
         let first = names.and_then(|names| {
             names
                 .split(',')

@@ -3,6 +3,7 @@
 use super::Broker;
 use crate::{
     cluster::Source,
+    config::broker_keys,
     ids::ConnectionId,
     protocol::health::{Condition, ConditionKind},
     time::Instant,
@@ -40,7 +41,7 @@ impl Broker {
         let describe = |(budget, _)| {
             let setting = match budget {
                 "requests" => "queued.max.request.bytes or seedlog.memory.budget.bytes",
-                _ => "seedlog.memory.budget.bytes",
+                _ => broker_keys::SEEDLOG_MEMORY_BUDGET_BYTES.name(),
             };
             let message = format!(
                 "clients of broker {node} wait for over 10 s because slow clients fill its memory for {budget}; raise {setting} and restart the broker"

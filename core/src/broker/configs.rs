@@ -5,7 +5,8 @@ use std::{net::IpAddr, time::Duration};
 use super::{Broker, ConnectionRates, Effect, Stage};
 use crate::{
     config::{
-        ConfigKey, ConnectionLimits, Layers, OverrideMap, SecurityName, broker_key, topic_key,
+        ConfigKey, ConnectionLimits, Layers, OverrideMap, SecurityName, broker_key, broker_keys,
+        topic_key, topic_keys,
     },
     controller::{
         Capability,
@@ -37,7 +38,8 @@ impl Broker {
         let mut idle = Vec::new();
         for (name, value) in cluster.image().topic_configs(topic) {
             let Some(key) = topic_key(name) else { continue };
-            let compacts = key.name() == "cleanup.policy" && value.contains("compact");
+            let compacts =
+                key.name() == topic_keys::CLEANUP_POLICY.name() && value.contains("compact");
             if (compacts && !cluster.image().supports(Capability::Compaction)) || !key.is_honoured()
             {
                 idle.push(key.name());
@@ -98,11 +100,11 @@ impl Broker {
         };
         let none = OverrideMap::new();
         let fixed = Layers::new(&self.fixed, &none, &none);
-        let enable = fixed.broker_value("seedlog.dynamic.connection.limits.enable");
+        let enable = fixed.get(broker_keys::SEEDLOG_DYNAMIC_CONNECTION_LIMITS_ENABLE);
         // The layers can contradict each other on one broker, and older releases stored any value. Then nothing changes.
         let dynamic = ConnectionLimits::resolve(&cluster.layers()).ok();
         let limits = dynamic
-            .filter(|_| enable.text.as_deref() == Some("true"))
+            .filter(|_| enable == Some(true))
             .or_else(|| self.connection_limits.clone())
             .or_else(|| ConnectionLimits::resolve(&fixed).ok());
         if let Some(limits) = limits.filter(|it| self.connection_limits.as_ref() != Some(it)) {

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use super::Broker;
 use crate::{
     cluster::Source,
-    config::Layers,
+    config::{Layers, broker_keys},
     event::Event,
     ids::ConnectionId,
     planted::Planted,
@@ -16,8 +16,6 @@ use crate::{
     storage::{FileOp, OpId, StorageOp},
     time::Instant,
 };
-
-const TIMEOUT: &str = "seedlog.disk.stall.timeout.ms";
 
 /// The ticks in one timeout.
 const TICKS: u64 = 8;
@@ -46,7 +44,9 @@ pub(super) struct DiskWatch {
 
 impl DiskWatch {
     pub(super) fn new(layers: &Layers<'_>) -> Self {
-        let timeout_ms = layers.broker_number(TIMEOUT).unwrap_or(0);
+        let timeout_ms = layers
+            .get(broker_keys::SEEDLOG_DISK_STALL_TIMEOUT_MS)
+            .unwrap_or(0);
         Self {
             tick_ms: timeout_ms.unsigned_abs().div_ceil(TICKS),
             ..Self::default()

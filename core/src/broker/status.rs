@@ -5,15 +5,13 @@ use std::sync::Arc;
 use super::{Broker, Stage, coordinating::Coordinators};
 use crate::{
     cluster::{Cluster, Source},
+    config::{broker_keys, setting::BrokerSetting, topic_keys},
     controller::{
         image::{BrokerImage, NO_LEADER, TopicImage},
         internal_partitions_to_grow,
         records::METADATA_VERSION,
     },
-    coordinator::{
-        GROUP_STATE_LIMIT, GroupSummary, SharePartitionSummary, TRANSACTION_STATE_LIMIT,
-        state_limit,
-    },
+    coordinator::{GroupSummary, SharePartitionSummary, state_limit},
     ids::{NodeId, Offset, TopicPartition},
     protocol::health::{Condition, ConditionKind},
     raft::RaftProbe,
@@ -120,29 +118,33 @@ impl Broker {
             shares,
             schemas,
         } = &self.coordinators;
-        let usage = |resource, setting, used| LimitUsage {
+        let usage = |resource, setting: BrokerSetting<i64>, used| LimitUsage {
             resource,
-            setting,
+            setting: setting.name(),
             used,
             limit: state_limit(&layers, setting),
         };
         let mut all = vec![
-            usage("group_state_bytes", GROUP_STATE_LIMIT, groups.state_bytes()),
+            usage(
+                "group_state_bytes",
+                broker_keys::SEEDLOG_GROUP_STATE_MAX_BYTES,
+                groups.state_bytes(),
+            ),
             usage(
                 "share_state_bytes",
-                GROUP_STATE_LIMIT,
+                broker_keys::SEEDLOG_GROUP_STATE_MAX_BYTES,
                 shares.shards.state_bytes(),
             ),
             usage(
                 "transaction_state_bytes",
-                TRANSACTION_STATE_LIMIT,
+                broker_keys::SEEDLOG_TRANSACTION_STATE_MAX_BYTES,
                 transactions.shards.state_bytes(),
             ),
         ];
         all.extend(schemas.state().map(|(it, _)| {
             usage(
                 "schema_state_bytes",
-                crate::registry::STATE_LIMIT,
+                broker_keys::SEEDLOG_SCHEMA_REGISTRY_STATE_MAX_BYTES,
                 it.bytes(),
             )
         }));
@@ -227,10 +229,9 @@ impl Broker {
         let default_min_isr =
             usize::try_from(cluster.layers().log_defaults().min_insync_replicas).unwrap_or(1);
         let topics = image.topics().map(|topic| {
-            let own = image
-                .topic_configs(topic.name().as_str())
-                .get("min.insync.replicas");
-            let min_isr = own.and_then(|text| text.trim().parse().ok());
+            let configs = cluster.configs_of(topic.name().as_str());
+            let own = configs.own(topic_keys::MIN_INSYNC_REPLICAS);
+            let min_isr = own.and_then(|count| usize::try_from(count).ok());
             (Arc::clone(topic), min_isr.unwrap_or(default_min_isr))
         });
         let (groups, groups_omitted) = self.coordinators.groups.summaries(GROUP_BYTES_MAX);
@@ -279,7 +280,8 @@ impl Broker {
         let node = self.config.node_id;
         // A request is rejected if it does not fit, so the use stays somewhat below the limit.
         let is_full = |usage: &LimitUsage| {
-            usage.setting != TRANSACTION_STATE_LIMIT && usage.used >= usage.limit - usage.limit / 20
+            usage.setting != broker_keys::SEEDLOG_TRANSACTION_STATE_MAX_BYTES.name()
+                && usage.used >= usage.limit - usage.limit / 20
         };
         let describe = |LimitUsage {
                             resource, setting, ..

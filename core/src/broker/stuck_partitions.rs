@@ -9,6 +9,7 @@
 use super::Broker;
 use crate::{
     cluster::Source,
+    config::broker_keys,
     controller::{decide::TRANSACTIONS_TOPIC, image::MetadataImage},
     ids::{NodeId, Offset, TopicPartition, Uuid},
     planted::PlantedSet,
@@ -35,7 +36,9 @@ impl Broker {
             return;
         }
 
-        let timeout_ms = cluster.layers().broker_number("transaction.max.timeout.ms");
+        let timeout_ms = cluster
+            .layers()
+            .get(broker_keys::TRANSACTION_MAX_TIMEOUT_MS);
         let surroundings = Surroundings {
             node_id: self.config.node_id,
             image: cluster.image(),

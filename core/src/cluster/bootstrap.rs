@@ -2,7 +2,7 @@
 
 use super::{Addresses, ClusterConfig, encode};
 use crate::{
-    config::BrokerSettings,
+    config::{BrokerSettings, broker_keys, setting::BrokerSetting},
     controller::{
         decide::{BootstrapContext, bootstrap_records},
         image::MetadataImage,
@@ -43,20 +43,24 @@ pub(super) fn raft_config(
     raft.election_backoff_max_ms = unsigned(settings.controller_quorum_election_backoff_max_ms);
     raft.fetch_timeout_ms = unsigned(settings.controller_quorum_fetch_timeout_ms);
     raft.request_timeout_ms = unsigned(settings.controller_quorum_request_timeout_ms);
-    raft.max_retention_bytes =
-        number(config, "metadata.max.retention.bytes").unwrap_or(raft.max_retention_bytes);
+    raft.max_retention_bytes = number(config, broker_keys::METADATA_MAX_RETENTION_BYTES)
+        .unwrap_or(raft.max_retention_bytes);
     raft.max_retention_ms =
-        number(config, "metadata.max.retention.ms").unwrap_or(raft.max_retention_ms);
-    raft.segment_ms = number(config, "metadata.log.segment.ms")
+        number(config, broker_keys::METADATA_MAX_RETENTION_MS).unwrap_or(raft.max_retention_ms);
+    raft.segment_ms = number(config, broker_keys::METADATA_LOG_SEGMENT_MS)
         .unwrap_or(raft.segment_ms)
         .max(1);
-    raft.segment_bytes = number(config, "metadata.log.segment.bytes").unwrap_or(raft.segment_bytes);
+    raft.segment_bytes =
+        number(config, broker_keys::METADATA_LOG_SEGMENT_BYTES).unwrap_or(raft.segment_bytes);
     raft
 }
 
 pub(super) fn peer_settings(config: &ClusterConfig<'_>) -> PeerSettings {
     PeerSettings {
-        snapshot_chunk_bytes: number(config, "controller.quorum.fetch.snapshot.max.bytes"),
+        snapshot_chunk_bytes: number(
+            config,
+            broker_keys::CONTROLLER_QUORUM_FETCH_SNAPSHOT_MAX_BYTES,
+        ),
         cluster_data: config.cluster_data.clone(),
         was_reset: was_reset(config),
         ..Addresses::new(config.broker).peer_settings(config.broker)
@@ -70,11 +74,11 @@ fn was_reset(config: &ClusterConfig<'_>) -> bool {
         .is_some_and(names::is_corrupt_metadata_log)
 }
 
-fn number<T: TryFrom<i64>>(config: &ClusterConfig<'_>, name: &str) -> Option<T> {
+fn number<T: TryFrom<i64>>(config: &ClusterConfig<'_>, setting: BrokerSetting<i64>) -> Option<T> {
     let image = MetadataImage::new();
     image
         .layers(config.fixed, config.broker.node_id)
-        .broker_number(name)?
+        .get(setting)?
         .try_into()
         .ok()
 }

@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use crate::{
-    config::{Layers, LogConfig},
+    config::{Layers, LogConfig, TopicConfigs},
     controller::{
         decide::is_internal_topic,
         image::{Change, ConfigResource, ResourceKind},
@@ -37,14 +37,18 @@ impl Cluster {
             || topic == registry::TOPIC && registry::owns(&self.layers(), topic)
     }
 
-    /// Returns a topic's config, from its own overrides and every layer below.
+    /// Returns a topic's configs, from its own overrides and every layer below.
+    pub(crate) fn configs_of(&self, topic: &str) -> TopicConfigs<'_> {
+        let overrides = self.image().topic_configs(topic);
+        TopicConfigs::new(self.layers(), &self.log_defaults, overrides)
+    }
+
+    /// Returns the config of a topic's logs, without the policies that would harm this kind of topic.
     pub(crate) fn topic_config(&self, topic: &str) -> LogConfig {
         let image = self.image();
         let layers = self.layers();
-        // Overrides were validated before they were appended; an older release that rejects one uses the defaults.
-        let mut config = (self.log_defaults)
-            .with_overrides(image.topic_configs(topic))
-            .unwrap_or_else(|_| self.log_defaults.clone());
+        let mut config = self.configs_of(topic).log_or_defaults();
+
         // Retention must not delete coordinator state just because the topic was created with the default policy.
         if is_internal_topic(topic) && !config.cleanup_policy.compact {
             config.cleanup_policy.delete = false;

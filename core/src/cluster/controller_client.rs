@@ -9,6 +9,7 @@ use super::{
     controller_wire, envelopes,
 };
 use crate::{
+    config::broker_keys,
     controller::{AnyReply, AnyRequest, ControllerReply, ControllerRequest, Ticket, rejection},
     forwarding,
     ids::NodeId,
@@ -304,7 +305,7 @@ impl Cluster {
     /// Returns `controller.socket.timeout.ms`. Kafka accepts any value, so one that is not positive means the default.
     fn socket_timeout_ms(&self) -> u64 {
         let layers = self.image().layers(&self.fixed, self.node_id);
-        let millis = layers.broker_number("controller.socket.timeout.ms");
+        let millis = layers.get(broker_keys::CONTROLLER_SOCKET_TIMEOUT_MS);
         millis
             .filter(|millis| *millis > 0)
             .map_or(REQUEST_TIMEOUT_MS, i64::unsigned_abs)

@@ -7,6 +7,7 @@ use super::{
     voter_probe::VoterProbe,
 };
 use crate::{
+    config::broker_keys,
     controller::{
         AnyRequest, Capability, Ticket,
         features::{
@@ -26,8 +27,6 @@ use crate::{
     storage::StorageQueue,
     time::{Instant, Now},
 };
-
-const AUTO_UPGRADE: &str = "seedlog.features.auto.upgrade.enable";
 
 /// The minimum time between probes that no client waits for. The quorum's fetches wake the leader, so this needs no deadline.
 const PROBE_BACKOFF_MS: u64 = 100;
@@ -53,7 +52,7 @@ impl FeatureUpdates {
         bootstrap_records.retain(|record| !matches!(record, Record::FeatureLevel(_)));
         let image = MetadataImage::new();
         let layers = image.layers(config.fixed, config.broker.node_id);
-        let auto_upgrade = layers.broker_value(AUTO_UPGRADE).text;
+        let auto_upgrade = layers.get(broker_keys::SEEDLOG_FEATURES_AUTO_UPGRADE_ENABLE);
         Self {
             initial_level_max: initial_level_max(&layers),
             probe: None,
@@ -61,7 +60,7 @@ impl FeatureUpdates {
             requests: Vec::new(),
             bootstrap_records,
             first_records: first_records.unwrap_or_default(),
-            auto_upgrade: auto_upgrade.is_some_and(|text| text.trim().eq_ignore_ascii_case("true")),
+            auto_upgrade: auto_upgrade == Some(true),
         }
     }
 

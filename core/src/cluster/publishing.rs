@@ -2,7 +2,7 @@
 
 use super::{Cluster, Source};
 use crate::{
-    config::OverrideMap,
+    config::{OverrideMap, broker_keys, topic_keys},
     controller::{
         Capability,
         image::published::{FOLLOWER_DISK_FULL, IGNORES_CASE, highest_min_isr},
@@ -11,12 +11,12 @@ use crate::{
     time::Instant,
 };
 
-const MIN_ISR: &str = "min.insync.replicas";
+const MIN_ISR: &str = topic_keys::MIN_INSYNC_REPLICAS.name();
 
 impl Cluster {
     /// Returns whether the log directory's file system ignores case.
     pub(crate) fn ignores_case(&self) -> bool {
-        self.layers().broker_value(IGNORES_CASE).text.as_deref() == Some("true")
+        self.layers().get(broker_keys::SEEDLOG_LOG_DIR_IGNORES_CASE) == Some(true)
     }
 
     /// Tells the leaders at once, before they take this broker for a slow follower.
@@ -49,7 +49,10 @@ impl Cluster {
         if !is_registered || !self.image().supports(Capability::BrokerDefaults) {
             return;
         }
-        let applied = self.layers().broker_number(MIN_ISR).unwrap_or(1);
+        let applied = self
+            .layers()
+            .get(broker_keys::MIN_INSYNC_REPLICAS)
+            .unwrap_or(1);
         let in_file = self.fixed.text(MIN_ISR);
         let unapplied = in_file
             .and_then(|text| text.trim().parse::<i64>().ok())

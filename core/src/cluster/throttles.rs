@@ -2,14 +2,13 @@
 
 use super::Cluster;
 use crate::{
-    config::OverrideMap,
+    config::{OverrideMap, broker_keys, topic_keys},
     ids::{NodeId, TopicIdPartition},
     replication::{Partition, RateLimit},
 };
 
-const BALANCER_RATE: &str = "seedlog.balance.throttled.rate";
-const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
-const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
+const LEADER_REPLICAS: &str = topic_keys::LEADER_REPLICATION_THROTTLED_REPLICAS.name();
+const FOLLOWER_REPLICAS: &str = topic_keys::FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name();
 
 /// Returns whether a topic's configs put any replica under Kafka's replication throttle.
 pub(crate) fn lists_throttled_replicas(configs: &OverrideMap) -> bool {
@@ -32,14 +31,20 @@ impl Cluster {
             return None;
         }
         let (rate, replicas) = if follower == self.node_id {
-            ("follower.replication.throttled.rate", FOLLOWER_REPLICAS)
+            (
+                broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE,
+                FOLLOWER_REPLICAS,
+            )
         } else {
-            ("leader.replication.throttled.rate", LEADER_REPLICAS)
+            (
+                broker_keys::LEADER_REPLICATION_THROTTLED_RATE,
+                LEADER_REPLICAS,
+            )
         };
-        let limit = |name: &str, is_balancer: bool| {
+        let limit = |setting, is_balancer: bool| {
             let bytes_per_second = self
                 .layers()
-                .broker_number(name)
+                .get::<i64>(setting)
                 .filter(|rate| *rate < i64::MAX)?;
             Some(RateLimit {
                 bytes_per_second,
@@ -59,7 +64,7 @@ impl Cluster {
         {
             return None;
         }
-        limit(BALANCER_RATE, true)
+        limit(broker_keys::SEEDLOG_BALANCE_THROTTLED_RATE, true)
     }
 }
 

@@ -3,7 +3,9 @@
 use std::sync::LazyLock;
 
 use super::{
-    OverrideMap, broker_keys::broker_key, kind::ConfigValue, layers::Layers,
+    OverrideMap, broker_keys,
+    layers::Layers,
+    setting::{BrokerSetting, Value},
     static_config::StaticConfig,
 };
 use crate::sorted::SortedSet;
@@ -107,30 +109,26 @@ impl<'layers> Reader<'layers> {
         }
     }
 
-    fn long(&mut self, name: &'static str) -> i64 {
-        self.requested.insert(name);
-        let set = self.layers.broker_number(name);
-        set.or_else(|| built_in(name)).unwrap_or(0)
+    fn get<T: Value>(&mut self, setting: BrokerSetting<T>) -> Option<T> {
+        self.requested.insert(setting.name());
+        self.layers.get(setting)
     }
 
-    fn int(&mut self, name: &'static str) -> i32 {
-        i32::try_from(self.long(name)).unwrap_or(i32::MAX)
+    fn long(&mut self, setting: BrokerSetting<i64>) -> i64 {
+        let built_in = || setting.parse(setting.key().default_text()?);
+        self.get(setting).or_else(built_in).unwrap_or(0)
     }
 
-    fn limit(&mut self, name: &'static str) -> Option<i64> {
-        Some(self.long(name)).filter(|number| *number >= 0)
+    fn int(&mut self, setting: BrokerSetting<i64>) -> i32 {
+        i32::try_from(self.long(setting)).unwrap_or(i32::MAX)
     }
 
-    fn flag(&mut self, name: &'static str) -> bool {
-        let value = self
-            .class(name)
-            .and_then(|text| broker_key(name)?.parse(&text).ok());
-        matches!(value, Some(ConfigValue::Boolean(true)))
+    fn limit(&mut self, setting: BrokerSetting<i64>) -> Option<i64> {
+        Some(self.long(setting)).filter(|number| *number >= 0)
     }
 
-    fn class(&mut self, name: &'static str) -> Option<String> {
-        self.requested.insert(name);
-        self.layers.applied_text(name)
+    fn flag(&mut self, setting: BrokerSetting<bool>) -> bool {
+        self.get(setting) == Some(true)
     }
 }
 
@@ -148,65 +146,67 @@ impl BrokerSettings {
 
     fn read(from: &mut Reader<'_>) -> Self {
         Self {
-            num_partitions: from.int("num.partitions"),
-            default_replication_factor: i16::try_from(from.long("default.replication.factor"))
-                .unwrap_or(i16::MAX),
-            auto_create_topics_enable: from.flag("auto.create.topics.enable"),
-            delete_topic_enable: from.flag("delete.topic.enable"),
-            log_retention_check_interval_ms: from.long("log.retention.check.interval.ms"),
+            num_partitions: from.int(broker_keys::NUM_PARTITIONS),
+            default_replication_factor: i16::try_from(
+                from.long(broker_keys::DEFAULT_REPLICATION_FACTOR),
+            )
+            .unwrap_or(i16::MAX),
+            auto_create_topics_enable: from.flag(broker_keys::AUTO_CREATE_TOPICS_ENABLE),
+            delete_topic_enable: from.flag(broker_keys::DELETE_TOPIC_ENABLE),
+            log_retention_check_interval_ms: from
+                .long(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS),
             log_flush_offset_checkpoint_interval_ms: from
-                .long("log.flush.offset.checkpoint.interval.ms"),
+                .long(broker_keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS),
             log_flush_start_offset_checkpoint_interval_ms: from
-                .long("log.flush.start.offset.checkpoint.interval.ms"),
+                .long(broker_keys::LOG_FLUSH_START_OFFSET_CHECKPOINT_INTERVAL_MS),
             replica_high_watermark_checkpoint_interval_ms: from
-                .long("replica.high.watermark.checkpoint.interval.ms"),
-            replica_lag_time_max_ms: from.long("replica.lag.time.max.ms"),
-            replica_fetch_backoff_ms: from.int("replica.fetch.backoff.ms"),
-            replica_fetch_max_bytes: from.int("replica.fetch.max.bytes"),
-            replica_fetch_min_bytes: from.int("replica.fetch.min.bytes"),
-            replica_fetch_response_max_bytes: from.int("replica.fetch.response.max.bytes"),
-            replica_socket_timeout_ms: from.int("replica.socket.timeout.ms"),
-            replica_fetch_wait_max_ms: from.int("replica.fetch.wait.max.ms"),
-            broker_heartbeat_interval_ms: from.long("broker.heartbeat.interval.ms"),
-            broker_session_timeout_ms: from.long("broker.session.timeout.ms"),
-            auto_leader_rebalance_enable: from.flag("auto.leader.rebalance.enable"),
+                .long(broker_keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS),
+            replica_lag_time_max_ms: from.long(broker_keys::REPLICA_LAG_TIME_MAX_MS),
+            replica_fetch_backoff_ms: from.int(broker_keys::REPLICA_FETCH_BACKOFF_MS),
+            replica_fetch_max_bytes: from.int(broker_keys::REPLICA_FETCH_MAX_BYTES),
+            replica_fetch_min_bytes: from.int(broker_keys::REPLICA_FETCH_MIN_BYTES),
+            replica_fetch_response_max_bytes: from
+                .int(broker_keys::REPLICA_FETCH_RESPONSE_MAX_BYTES),
+            replica_socket_timeout_ms: from.int(broker_keys::REPLICA_SOCKET_TIMEOUT_MS),
+            replica_fetch_wait_max_ms: from.int(broker_keys::REPLICA_FETCH_WAIT_MAX_MS),
+            broker_heartbeat_interval_ms: from.long(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS),
+            broker_session_timeout_ms: from.long(broker_keys::BROKER_SESSION_TIMEOUT_MS),
+            auto_leader_rebalance_enable: from.flag(broker_keys::AUTO_LEADER_REBALANCE_ENABLE),
             leader_imbalance_check_interval_seconds: from
-                .long("leader.imbalance.check.interval.seconds"),
-            unclean_leader_election_interval_ms: from.long("unclean.leader.election.interval.ms"),
+                .long(broker_keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS),
+            unclean_leader_election_interval_ms: from
+                .long(broker_keys::UNCLEAN_LEADER_ELECTION_INTERVAL_MS),
             controller_quorum_election_timeout_ms: from
-                .long("controller.quorum.election.timeout.ms"),
+                .long(broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS),
             controller_quorum_election_backoff_max_ms: from
-                .long("controller.quorum.election.backoff.max.ms"),
-            controller_quorum_fetch_timeout_ms: from.long("controller.quorum.fetch.timeout.ms"),
-            controller_quorum_request_timeout_ms: from.long("controller.quorum.request.timeout.ms"),
+                .long(broker_keys::CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS),
+            controller_quorum_fetch_timeout_ms: from
+                .long(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS),
+            controller_quorum_request_timeout_ms: from
+                .long(broker_keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS),
             metadata_log_max_record_bytes_between_snapshots: from
-                .long("metadata.log.max.record.bytes.between.snapshots"),
+                .long(broker_keys::METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS),
             metadata_log_max_snapshot_interval_ms: from
-                .long("metadata.log.max.snapshot.interval.ms"),
-            socket_request_max_bytes: from.int("socket.request.max.bytes"),
-            fetch_max_bytes: from.int("fetch.max.bytes"),
-            queued_max_request_bytes: from.limit("queued.max.request.bytes"),
-            connections_max_idle_ms: from.limit("connections.max.idle.ms"),
-            max_connections: from.int("max.connections"),
-            max_connections_per_ip: from.int("max.connections.per.ip"),
+                .long(broker_keys::METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS),
+            socket_request_max_bytes: from.int(broker_keys::SOCKET_REQUEST_MAX_BYTES),
+            fetch_max_bytes: from.int(broker_keys::FETCH_MAX_BYTES),
+            queued_max_request_bytes: from.limit(broker_keys::QUEUED_MAX_REQUEST_BYTES),
+            connections_max_idle_ms: from.limit(broker_keys::CONNECTIONS_MAX_IDLE_MS),
+            max_connections: from.int(broker_keys::MAX_CONNECTIONS),
+            max_connections_per_ip: from.int(broker_keys::MAX_CONNECTIONS_PER_IP),
             max_incremental_fetch_session_cache_slots: from
-                .int("max.incremental.fetch.session.cache.slots"),
+                .int(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
             reads_near_replicas: from
-                .class("replica.selector.class")
+                .get(broker_keys::REPLICA_SELECTOR_CLASS)
                 .is_some_and(|class| class == RACK_AWARE_SELECTOR),
-            request_timeout_ms: from.int("request.timeout.ms"),
+            request_timeout_ms: from.int(broker_keys::REQUEST_TIMEOUT_MS),
         }
     }
-}
-
-fn built_in(name: &str) -> Option<i64> {
-    broker_key(name)?.default_text()?.parse().ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::broker_keys::broker_keys;
 
     #[test]
     fn unset_settings_have_kafkas_defaults() {

@@ -1,10 +1,13 @@
 //! The limits on client connections.
 
-use super::{ConfigError, Layers};
+use super::{ConfigError, Layers, broker_keys};
 use crate::sorted::SortedMap;
 
-const PER_LISTENER: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
-const OVERRIDES: &str = "max.connections.per.ip.overrides";
+const PER_LISTENER: [&str; 2] = [
+    broker_keys::MAX_CONNECTIONS.name(),
+    broker_keys::MAX_CONNECTION_CREATION_RATE.name(),
+];
+const OVERRIDES: &str = broker_keys::MAX_CONNECTIONS_PER_IP_OVERRIDES.name();
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionLimits {
@@ -18,11 +21,13 @@ pub(crate) struct ConnectionLimits {
 
 impl ConnectionLimits {
     pub(crate) fn resolve(layers: &Layers<'_>) -> Result<Self, ConfigError> {
-        let count = |name| {
-            let number = layers.broker_number(name);
+        let count = |setting| {
+            let number = layers.get(setting);
             number.map_or(usize::MAX, |it| usize::try_from(it).unwrap_or(usize::MAX))
         };
-        let text = layers.broker_value(OVERRIDES).text.unwrap_or_default();
+        let text = layers
+            .get(broker_keys::MAX_CONNECTIONS_PER_IP_OVERRIDES)
+            .unwrap_or_default();
         let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
         let overrides = items.map(|item| {
             parse_override(item).ok_or_else(|| {
@@ -46,8 +51,8 @@ impl ConnectionLimits {
             scoped.insert(name.to_ascii_lowercase(), limit);
         }
         let limits = Self {
-            all: count("max.connections"),
-            per_address: count("max.connections.per.ip"),
+            all: count(broker_keys::MAX_CONNECTIONS),
+            per_address: count(broker_keys::MAX_CONNECTIONS_PER_IP),
             overrides: overrides.collect::<Result<_, _>>()?,
             scoped,
         };

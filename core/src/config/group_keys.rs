@@ -7,6 +7,7 @@ use super::{
     Layers, OverrideMap,
     UpdateMode::ClusterWide,
     key::{find, key},
+    setting::{OfGroup, Setting, settings},
 };
 
 pub(crate) const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
@@ -15,24 +16,25 @@ pub(crate) const OFFSET_RESET: &str = "share.auto.offset.reset";
 pub(crate) const ISOLATION_LEVEL: &str = "share.isolation.level";
 pub(crate) const RENEW_ENABLE: &str = "share.renew.acknowledge.enable";
 
-/// Sorted by name.
-#[rustfmt::skip] // one row a line
-pub(crate) const GROUP_KEYS: &[ConfigKey] = &[
-    key("consumer.assignment.interval.ms", Int, None, AtLeast(0), ClusterWide, "The minimum time between two computations of the group's assignment."),
-    key("consumer.heartbeat.interval.ms", Int, None, AtLeast(1), ClusterWide, "The interval at which members send heartbeats."),
-    key("consumer.session.timeout.ms", Int, None, AtLeast(1), ClusterWide, "The time without a heartbeat after which a member is removed."),
+settings! {
+    /// Sorted by name.
+    pub(crate) GROUP_KEYS: OfGroup;
+
+    pub CONSUMER_ASSIGNMENT_INTERVAL_MS: i64 = key("consumer.assignment.interval.ms", Int, None, AtLeast(0), ClusterWide, "The minimum time between two computations of the group's assignment."),
+    pub CONSUMER_HEARTBEAT_INTERVAL_MS: i64 = key("consumer.heartbeat.interval.ms", Int, None, AtLeast(1), ClusterWide, "The interval at which members send heartbeats."),
+    pub CONSUMER_SESSION_TIMEOUT_MS: i64 = key("consumer.session.timeout.ms", Int, None, AtLeast(1), ClusterWide, "The time without a heartbeat after which a member is removed."),
     key(DEAD_LETTER_COPY, Boolean, Some("false"), Any, ClusterWide, "Whether a dead letter has the key and value of its record."),
     key(DEAD_LETTER_TOPIC, Text, Some(""), Any, ClusterWide, "The topic for the records that the share group rejects or fails to process; empty for none."),
-    key("share.assignment.interval.ms", Int, None, AtLeast(0), ClusterWide, "The minimum time between two computations of the share group's assignment."),
+    pub SHARE_ASSIGNMENT_INTERVAL_MS: i64 = key("share.assignment.interval.ms", Int, None, AtLeast(0), ClusterWide, "The minimum time between two computations of the share group's assignment."),
     key(OFFSET_RESET, Text, Some("latest"), Any, ClusterWide, "Where the share group starts on a new partition: latest, earliest or by_duration:PnDTnHnMn.nS."),
-    key("share.delivery.count.limit", Int, None, AtLeast(2), ClusterWide, "How often a record is delivered before it is archived."),
-    key("share.heartbeat.interval.ms", Int, None, AtLeast(1), ClusterWide, "The interval at which members of the share group send heartbeats."),
+    pub SHARE_DELIVERY_COUNT_LIMIT: i64 = key("share.delivery.count.limit", Int, None, AtLeast(2), ClusterWide, "How often a record is delivered before it is archived."),
+    pub SHARE_HEARTBEAT_INTERVAL_MS: i64 = key("share.heartbeat.interval.ms", Int, None, AtLeast(1), ClusterWide, "The interval at which members of the share group send heartbeats."),
     key(ISOLATION_LEVEL, Text, Some("read_uncommitted"), OneOf(&["read_committed", "read_uncommitted"]), ClusterWide, "Whether the share group skips aborted records and waits for open transactions."),
-    key("share.partition.max.record.locks", Int, None, AtLeast(100), ClusterWide, "The most records in flight per partition."),
-    key("share.record.lock.duration.ms", Int, None, AtLeast(1000), ClusterWide, "How long a member holds a record before it is delivered again."),
+    pub SHARE_PARTITION_MAX_RECORD_LOCKS: i64 = key("share.partition.max.record.locks", Int, None, AtLeast(100), ClusterWide, "The most records in flight per partition."),
+    pub SHARE_RECORD_LOCK_DURATION_MS: i64 = key("share.record.lock.duration.ms", Int, None, AtLeast(1000), ClusterWide, "How long a member holds a record before it is delivered again."),
     key(RENEW_ENABLE, Boolean, Some("true"), Any, ClusterWide, "Whether members may renew their locks."),
-    key("share.session.timeout.ms", Int, None, AtLeast(1), ClusterWide, "The time without a heartbeat after which a member of the share group is removed."),
-];
+    pub SHARE_SESSION_TIMEOUT_MS: i64 = key("share.session.timeout.ms", Int, None, AtLeast(1), ClusterWide, "The time without a heartbeat after which a member of the share group is removed."),
+}
 
 /// Returns every group config, sorted by name.
 #[doc(hidden)]
@@ -94,7 +96,7 @@ pub(crate) fn validate_group_overrides(
         let Some(value) = key.parse(text)?.as_long() else {
             continue;
         };
-        let GroupSetting { min, max, .. } = GroupSetting::new(layers, name);
+        let GroupSetting { min, max, .. } = GroupSetting::named(layers, name);
         if !(i64::from(min)..=i64::from(max)).contains(&value) {
             return reject(format!(
                 "{name} must be in the range {min} to {max} inclusive."
@@ -104,7 +106,7 @@ pub(crate) fn validate_group_overrides(
     for kind in ["consumer", "share"] {
         let [session, heartbeat] =
             ["session.timeout.ms", "heartbeat.interval.ms"].map(|name| format!("{kind}.{name}"));
-        let value = |name: &str| GroupSetting::new(layers, name).resolve(overrides);
+        let value = |name: &str| GroupSetting::named(layers, name).resolve(overrides);
         if value(&session) <= value(&heartbeat) {
             return reject(format!("{session} must be greater than {heartbeat}"));
         }
@@ -122,7 +124,11 @@ pub(crate) struct GroupSetting {
 }
 
 impl GroupSetting {
-    pub(crate) fn new(layers: &Layers<'_>, name: &str) -> Self {
+    pub(crate) fn new(layers: &Layers<'_>, setting: Setting<OfGroup, i64>) -> Self {
+        Self::named(layers, setting.name())
+    }
+
+    fn named(layers: &Layers<'_>, name: &str) -> Self {
         let int =
             |name: &str| i32::try_from(layers.broker_number(name).unwrap_or(0)).unwrap_or(i32::MAX);
         Self {

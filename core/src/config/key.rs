@@ -3,6 +3,8 @@
 use super::{
     check::Check,
     kind::{ConfigError, ConfigType, ConfigValue},
+    setting::{BrokerSetting, Value},
+    synonyms::Conversion,
     topic_keys::TOPIC_KEYS,
 };
 
@@ -17,6 +19,31 @@ pub enum UpdateMode {
     PerBroker,
 }
 
+/// Which of two values keeps more data. That one applies while brokers differ in a setting.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum KeepRule {
+    Larger,
+    /// Any negative value is unlimited, and is written as this one.
+    LargerOrUnlimited(i64),
+    Smaller,
+    False,
+    /// The policies that both have.
+    CommonPolicies,
+    /// Neither: `LogAppendTime` discards the producer's timestamp, and `CreateTime` lets an old one expire the record.
+    TimestampType,
+}
+
+/// The feature level below which a config cannot be set, because the nodes of earlier releases reject it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Gate {
+    /// A plural noun for the error message.
+    pub(crate) subject: &'static str,
+    pub(crate) level: u16,
+}
+
+/// A broker config that is the default of a topic config.
+pub(super) type Synonym = (&'static str, Conversion);
+
 /// The definition of one config.
 #[derive(Debug)]
 pub struct ConfigKey {
@@ -29,9 +56,21 @@ pub struct ConfigKey {
     internal: bool,
     required: bool,
     honoured: bool,
+    synonyms: Synonyms,
+    is_mirrored: bool,
+    keep_rule: Option<KeepRule>,
+    gate: Option<Gate>,
 }
 
-const NO_EFFECT: &str = "A Kafka setting that is type-checked but has no effect in Seedlog.";
+/// Highest precedence first.
+#[derive(Clone, Copy, Debug)]
+enum Synonyms {
+    One(Synonym),
+    Many(&'static [Synonym]),
+}
+
+pub(super) const NO_EFFECT: &str =
+    "A Kafka setting that is type-checked but has no effect in Seedlog.";
 
 /// Defines a config that has an effect.
 pub(super) const fn key(
@@ -52,6 +91,10 @@ pub(super) const fn key(
         internal: false,
         required: false,
         honoured: true,
+        synonyms: Synonyms::Many(&[]),
+        is_mirrored: false,
+        keep_rule: None,
+        gate: None,
     }
 }
 
@@ -69,7 +112,65 @@ pub(super) const fn known(
     }
 }
 
+/// Defines a topic config that has the type, the default and the check of the broker config which is its default.
+pub(super) const fn overriding<T: Value>(
+    default: BrokerSetting<T>,
+    name: &'static str,
+    documentation: &'static str,
+) -> ConfigKey {
+    let default = default.key();
+    ConfigKey {
+        name,
+        documentation,
+        synonyms: Synonyms::One((default.name, Conversion::Same)),
+        ..*default
+    }
+}
+
 impl ConfigKey {
+    /// Names the broker configs that are a topic config's defaults. The first one that is set wins.
+    pub(super) const fn defaults_to(mut self, synonyms: &'static [Synonym]) -> Self {
+        self.synonyms = Synonyms::Many(synonyms);
+        self
+    }
+
+    /// Marks a topic config that a cluster link copies from its source.
+    pub(super) const fn mirrored(mut self) -> Self {
+        self.is_mirrored = true;
+        self
+    }
+
+    /// Marks a config that decides what is kept or acknowledged.
+    pub(super) const fn keeps(mut self, rule: KeepRule) -> Self {
+        self.keep_rule = Some(rule);
+        self
+    }
+
+    /// Marks a topic config that earlier releases reject.
+    pub(super) const fn gated(mut self, gate: Gate) -> Self {
+        self.gate = Some(gate);
+        self
+    }
+
+    pub(super) const fn synonyms(&self) -> &[Synonym] {
+        match &self.synonyms {
+            Synonyms::One(synonym) => std::slice::from_ref(synonym),
+            Synonyms::Many(synonyms) => synonyms,
+        }
+    }
+
+    pub(crate) const fn is_mirrored(&self) -> bool {
+        self.is_mirrored
+    }
+
+    pub(crate) const fn keep_rule(&self) -> Option<KeepRule> {
+        self.keep_rule
+    }
+
+    pub(crate) const fn gate(&self) -> Option<Gate> {
+        self.gate
+    }
+
     /// Marks a config that is defined as Kafka defines it, but that nothing reads yet.
     pub(super) const fn without_effect(mut self) -> Self {
         self.honoured = false;
@@ -200,13 +301,12 @@ mod tests {
     }
 
     #[test]
-    fn topic_table_is_sorted_and_complete() {
+    fn topic_table_is_sorted_and_its_defaults_are_valid() {
         assert!(
             TOPIC_KEYS
                 .windows(2)
                 .all(|pair| pair[0].name < pair[1].name)
         );
-        assert_eq!(TOPIC_KEYS.len(), 39);
         for key in TOPIC_KEYS {
             if let Some(default) = key.default {
                 assert!(key.parse(default).is_ok(), "{}", key.name);

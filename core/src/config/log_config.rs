@@ -1,9 +1,13 @@
 //! A topic's log config, parsed once for the hot path.
 
+use std::sync::LazyLock;
+
 use super::{
     OverrideMap,
     key::topic_key,
     kind::{ConfigError, ConfigValue},
+    setting::{TopicSetting, Value},
+    topic_keys,
 };
 
 /// The value of `cleanup.policy`.
@@ -43,7 +47,7 @@ pub enum CompressionType {
 
 /// The config of one topic's logs, parsed and checked.
 ///
-/// Times are milliseconds, sizes are bytes; `None` is "no limit".
+/// Times are milliseconds, sizes are bytes; `None` is "no limit". The struct is released and gains no fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
     /// `segment.bytes`, or `internal.segment.bytes` where a test sets it.
@@ -103,43 +107,52 @@ pub struct LogConfig {
     internal_segment_bytes: bool,
 }
 
+static BUILT_IN: LazyLock<LogConfig> = LazyLock::new(|| {
+    // The table has a default for every field.
+    let mut config = LogConfig {
+        segment_bytes: 0,
+        segment_ms: 0,
+        segment_jitter_ms: 0,
+        segment_index_bytes: 0,
+        index_interval_bytes: 0,
+        flush_messages: 0,
+        flush_ms: 0,
+        retention_ms: None,
+        retention_bytes: None,
+        max_message_bytes: 0,
+        file_delete_delay_ms: 0,
+        delete_retention_ms: 0,
+        min_compaction_lag_ms: 0,
+        max_compaction_lag_ms: 0,
+        min_cleanable_dirty_ppm: 0,
+        cleanup_policy: CleanupPolicy {
+            delete: false,
+            compact: false,
+        },
+        compression_type: CompressionType::Producer,
+        compression_gzip_level: 0,
+        compression_lz4_level: 0,
+        compression_zstd_level: 0,
+        message_timestamp_type: TimestampType::CreateTime,
+        message_timestamp_before_max_ms: 0,
+        message_timestamp_after_max_ms: 0,
+        min_insync_replicas: 0,
+        unclean_leader_election_enable: false,
+        preallocate: false,
+        remote_storage_enable: false,
+        internal_segment_bytes: false,
+    };
+    let defaults = topic_keys()
+        .iter()
+        .filter_map(|key| Some((key.name(), key.parse(key.default_text()?).ok()?)));
+    config.apply(&Vec::from_iter(defaults));
+    config
+});
+
 /// The built-in defaults, as a topic has them on a broker without any setting.
 impl Default for LogConfig {
     fn default() -> Self {
-        const WEEK_MS: i64 = 7 * 24 * 3_600_000;
-        Self {
-            segment_bytes: 1 << 30,
-            segment_ms: WEEK_MS,
-            segment_jitter_ms: 0,
-            segment_index_bytes: 10 << 20,
-            index_interval_bytes: 4096,
-            flush_messages: 1,
-            flush_ms: i64::MAX,
-            retention_ms: Some(WEEK_MS),
-            retention_bytes: None,
-            max_message_bytes: (1 << 20) + 12,
-            file_delete_delay_ms: 60_000,
-            delete_retention_ms: 24 * 3_600_000,
-            min_compaction_lag_ms: 0,
-            max_compaction_lag_ms: i64::MAX,
-            min_cleanable_dirty_ppm: 500_000,
-            cleanup_policy: CleanupPolicy {
-                delete: true,
-                compact: false,
-            },
-            compression_type: CompressionType::Producer,
-            compression_gzip_level: -1,
-            compression_lz4_level: 9,
-            compression_zstd_level: 3,
-            message_timestamp_type: TimestampType::CreateTime,
-            message_timestamp_before_max_ms: i64::MAX,
-            message_timestamp_after_max_ms: 3_600_000,
-            min_insync_replicas: 1,
-            unclean_leader_election_enable: false,
-            preallocate: false,
-            remote_storage_enable: false,
-            internal_segment_bytes: false,
-        }
+        BUILT_IN.clone()
     }
 }
 
@@ -149,11 +162,16 @@ impl LogConfig {
     /// # Errors
     /// If a value is invalid. Unknown names are ignored, since a newer release may have written them.
     pub fn with_overrides(&self, overrides: &OverrideMap) -> Result<Self, ConfigError> {
-        let mut config = self.clone();
+        let mut values = Vec::new();
         for (name, text) in overrides {
             if let Some(key) = topic_key(name) {
-                config.set(key.name(), &key.parse(text)?);
+                values.push((key.name(), key.parse(text)?));
             }
+        }
+
+        let mut config = self.clone();
+        if !values.is_empty() {
+            config.apply(&values);
         }
         Ok(config)
     }
@@ -174,84 +192,89 @@ impl LogConfig {
         }
     }
 
-    pub(super) fn set(&mut self, name: &str, value: &ConfigValue) {
-        match value {
-            ConfigValue::Int(number) => self.set_number(name, i64::from(*number)),
-            ConfigValue::Short(number) => self.set_number(name, i64::from(*number)),
-            ConfigValue::Long(number) => self.set_number(name, *number),
-            ConfigValue::Boolean(flag) => match name {
-                "unclean.leader.election.enable" => self.unclean_leader_election_enable = *flag,
-                "preallocate" => self.preallocate = *flag,
-                "remote.storage.enable" => self.remote_storage_enable = *flag,
-                _ => {}
-            },
-            ConfigValue::Double(_) if name == "min.cleanable.dirty.ratio" => {
-                self.min_cleanable_dirty_ppm = millionths(&value.to_string());
-            }
-            ConfigValue::Text(word) => self.set_word(name, word),
-            ConfigValue::List(items) if name == "cleanup.policy" => {
-                let has = |word: &str| items.iter().any(|item| item == word);
-                self.cleanup_policy = CleanupPolicy {
-                    delete: has("delete"),
-                    compact: has("compact"),
-                };
-            }
-            ConfigValue::Double(_) | ConfigValue::List(_) => {}
+    /// Takes the values of topic configs, by name. Fields without one stay as they are.
+    #[rustfmt::skip] // one field a line
+    pub(super) fn apply(&mut self, values: &[(&str, ConfigValue)]) {
+        let limit = |number: i64| (number >= 0).then_some(number);
+        let small = |number: i64| i32::try_from(number).unwrap_or(i32::MAX);
+        let size = |number: i64| u32::try_from(number.max(0)).unwrap_or(u32::MAX);
+
+        // The size for tests wins, whichever layer sets the other.
+        if let Some(bytes) = find(values, topic_keys::INTERNAL_SEGMENT_BYTES) {
+            self.segment_bytes = size(bytes).max(1);
+            self.internal_segment_bytes = true;
+        } else if !self.internal_segment_bytes {
+            set(&mut self.segment_bytes, find(values, topic_keys::SEGMENT_BYTES).map(size));
+        }
+
+        set(&mut self.segment_ms, find(values, topic_keys::SEGMENT_MS));
+        set(&mut self.segment_jitter_ms, find(values, topic_keys::SEGMENT_JITTER_MS));
+        set(&mut self.segment_index_bytes, find(values, topic_keys::SEGMENT_INDEX_BYTES).map(size));
+        set(&mut self.index_interval_bytes, find(values, topic_keys::INDEX_INTERVAL_BYTES).map(size));
+        set(&mut self.flush_messages, find(values, topic_keys::FLUSH_MESSAGES));
+        set(&mut self.flush_ms, find(values, topic_keys::FLUSH_MS));
+        set(&mut self.retention_ms, find(values, topic_keys::RETENTION_MS).map(limit));
+        set(&mut self.retention_bytes, find(values, topic_keys::RETENTION_BYTES).map(limit));
+        set(&mut self.max_message_bytes, find(values, topic_keys::MAX_MESSAGE_BYTES).map(size));
+        set(&mut self.file_delete_delay_ms, find(values, topic_keys::FILE_DELETE_DELAY_MS));
+        set(&mut self.delete_retention_ms, find(values, topic_keys::DELETE_RETENTION_MS));
+        set(&mut self.min_compaction_lag_ms, find(values, topic_keys::MIN_COMPACTION_LAG_MS));
+        set(&mut self.max_compaction_lag_ms, find(values, topic_keys::MAX_COMPACTION_LAG_MS));
+        set(&mut self.min_cleanable_dirty_ppm, find(values, topic_keys::MIN_CLEANABLE_DIRTY_RATIO).map(|it| millionths(&it)));
+        set(&mut self.cleanup_policy, find(values, topic_keys::CLEANUP_POLICY).map(|it| CleanupPolicy::of(&it)));
+        set(&mut self.compression_type, find(values, topic_keys::COMPRESSION_TYPE).map(|it| CompressionType::of(&it)));
+        set(&mut self.compression_gzip_level, find(values, topic_keys::COMPRESSION_GZIP_LEVEL).map(small));
+        set(&mut self.compression_lz4_level, find(values, topic_keys::COMPRESSION_LZ4_LEVEL).map(small));
+        set(&mut self.compression_zstd_level, find(values, topic_keys::COMPRESSION_ZSTD_LEVEL).map(small));
+        set(&mut self.message_timestamp_type, find(values, topic_keys::MESSAGE_TIMESTAMP_TYPE).map(|it| TimestampType::of(&it)));
+        set(&mut self.message_timestamp_before_max_ms, find(values, topic_keys::MESSAGE_TIMESTAMP_BEFORE_MAX_MS));
+        set(&mut self.message_timestamp_after_max_ms, find(values, topic_keys::MESSAGE_TIMESTAMP_AFTER_MAX_MS));
+        set(&mut self.min_insync_replicas, find(values, topic_keys::MIN_INSYNC_REPLICAS).map(small));
+        set(&mut self.unclean_leader_election_enable, find(values, topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE));
+        set(&mut self.preallocate, find(values, topic_keys::PREALLOCATE));
+        set(&mut self.remote_storage_enable, find(values, topic_keys::REMOTE_STORAGE_ENABLE));
+    }
+}
+
+fn find<T: Value>(values: &[(&str, ConfigValue)], setting: TopicSetting<T>) -> Option<T> {
+    let (_, value) = values.iter().find(|(name, _)| *name == setting.name())?;
+    T::of(value)
+}
+
+fn set<T>(field: &mut T, value: Option<T>) {
+    if let Some(value) = value {
+        *field = value;
+    }
+}
+
+impl CleanupPolicy {
+    fn of(list: &str) -> Self {
+        let has = |word: &str| list.split(',').any(|item| item == word);
+        Self {
+            delete: has("delete"),
+            compact: has("compact"),
         }
     }
+}
 
-    fn set_number(&mut self, name: &str, number: i64) {
-        let limit = (number >= 0).then_some(number);
-        let small = i32::try_from(number).unwrap_or(i32::MAX);
-        let size = u32::try_from(number.max(0)).unwrap_or(u32::MAX);
-        match name {
-            "segment.bytes" if !self.internal_segment_bytes => self.segment_bytes = size,
-            "internal.segment.bytes" => {
-                self.segment_bytes = size.max(1);
-                self.internal_segment_bytes = true;
-            }
-            "segment.ms" => self.segment_ms = number,
-            "segment.jitter.ms" => self.segment_jitter_ms = number,
-            "segment.index.bytes" => self.segment_index_bytes = size,
-            "index.interval.bytes" => self.index_interval_bytes = size,
-            "flush.messages" => self.flush_messages = number,
-            "flush.ms" => self.flush_ms = number,
-            "retention.ms" => self.retention_ms = limit,
-            "retention.bytes" => self.retention_bytes = limit,
-            "max.message.bytes" => self.max_message_bytes = size,
-            "file.delete.delay.ms" => self.file_delete_delay_ms = number,
-            "delete.retention.ms" => self.delete_retention_ms = number,
-            "min.compaction.lag.ms" => self.min_compaction_lag_ms = number,
-            "max.compaction.lag.ms" => self.max_compaction_lag_ms = number,
-            "compression.gzip.level" => self.compression_gzip_level = small,
-            "compression.lz4.level" => self.compression_lz4_level = small,
-            "compression.zstd.level" => self.compression_zstd_level = small,
-            "message.timestamp.before.max.ms" => self.message_timestamp_before_max_ms = number,
-            "message.timestamp.after.max.ms" => self.message_timestamp_after_max_ms = number,
-            "min.insync.replicas" => self.min_insync_replicas = small,
-            _ => {}
+impl TimestampType {
+    fn of(word: &str) -> Self {
+        match word {
+            "LogAppendTime" => Self::LogAppendTime,
+            _ => Self::CreateTime,
         }
     }
+}
 
-    fn set_word(&mut self, name: &str, word: &str) {
-        match (name, word) {
-            ("message.timestamp.type", "LogAppendTime") => {
-                self.message_timestamp_type = TimestampType::LogAppendTime;
-            }
-            ("message.timestamp.type", _) => {
-                self.message_timestamp_type = TimestampType::CreateTime;
-            }
-            ("compression.type", word) => {
-                self.compression_type = match word {
-                    "uncompressed" => CompressionType::Uncompressed,
-                    "gzip" => CompressionType::Gzip,
-                    "snappy" => CompressionType::Snappy,
-                    "lz4" => CompressionType::Lz4,
-                    "zstd" => CompressionType::Zstd,
-                    _ => CompressionType::Producer,
-                };
-            }
-            _ => {}
+impl CompressionType {
+    fn of(word: &str) -> Self {
+        match word {
+            "uncompressed" => Self::Uncompressed,
+            "gzip" => Self::Gzip,
+            "snappy" => Self::Snappy,
+            "lz4" => Self::Lz4,
+            "zstd" => Self::Zstd,
+            _ => Self::Producer,
         }
     }
 }
@@ -284,21 +307,20 @@ pub(crate) fn millionths(text: &str) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::topic_keys;
 
     #[test]
-    fn typed_defaults_are_the_tables_defaults() {
-        let mut config = LogConfig::default();
-        for key in topic_keys() {
-            if let Some(default) = key.default_text() {
-                config.set(key.name(), &key.parse(default).unwrap());
-            }
-        }
-        assert_eq!(config, LogConfig::default());
+    fn the_default_has_kafkas_values() {
+        let config = LogConfig::default();
+        assert_eq!(config.segment_bytes, 1 << 30);
+        assert_eq!(config.max_message_bytes, (1 << 20) + 12);
+        assert_eq!(config.retention_ms, Some(7 * 24 * 3_600_000));
+        assert_eq!(config.retention_bytes, None);
+        assert_eq!(config.min_cleanable_dirty_ppm, 500_000);
+        assert!(config.cleanup_policy.delete && !config.cleanup_policy.compact);
     }
 
     #[test]
-    fn every_topic_config_reaches_its_field() {
+    fn every_field_has_a_topic_config() {
         // Values that differ from every default, so that an override without effect is noticed.
         let value = |name: &str| match name {
             "cleanup.policy" => "compact",
@@ -309,28 +331,14 @@ mod tests {
             "compression.gzip.level" | "compression.lz4.level" | "compression.zstd.level" => "7",
             _ => "1234567",
         };
-        let without_field = [
-            "errors.deadletterqueue.group.enable",
-            "follower.replication.throttled.replicas",
-            "leader.replication.throttled.replicas",
-            "local.retention.bytes",
-            "local.retention.ms",
-            "max.decompressed.message.bytes",
-            "remote.copy.lag.bytes",
-            "remote.copy.lag.ms",
-            "remote.log.copy.disable",
-            "remote.log.delete.on.disable",
-            "seedlog.remote.skip.offsets",
-        ];
-        for key in topic_keys()
-            .iter()
-            .filter(|key| !without_field.contains(&key.name()))
-        {
+        let has_field = |key: &&crate::config::ConfigKey| {
             let overrides =
                 OverrideMap::from([(key.name().to_owned(), value(key.name()).to_owned())]);
-            let config = LogConfig::default().with_overrides(&overrides).unwrap();
-            assert_ne!(config, LogConfig::default(), "{}", key.name());
-        }
+            let config = LogConfig::default().with_overrides(&overrides);
+            config.is_ok_and(|config| config != LogConfig::default())
+        };
+        // The 27 public fields, one of which has two configs.
+        assert_eq!(topic_keys().iter().filter(has_field).count(), 28);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The broker-wide memory budget and its shares.
 
-use super::{Layers, OverrideMap, StaticConfig};
+use super::{StaticConfig, broker_keys};
 
 /// How much memory the broker spends on data in transit: `seedlog.memory.budget.bytes`.
 ///
@@ -11,14 +11,12 @@ pub struct MemoryBudget {
 }
 
 impl MemoryBudget {
-    const PROPERTY: &str = "seedlog.memory.budget.bytes";
     pub(crate) const DEFAULT: Self = Self { bytes: 256 << 20 };
 
     /// Reads the budget from a node's settings.
     #[must_use]
     pub fn of(settings: &StaticConfig) -> Self {
-        let none = OverrideMap::new();
-        let set = Layers::new(settings, &none, &none).broker_number(Self::PROPERTY);
+        let set = settings.get(broker_keys::SEEDLOG_MEMORY_BUDGET_BYTES);
         let bytes = set.and_then(|bytes| usize::try_from(bytes).ok());
         bytes.map_or(Self::DEFAULT, |bytes| Self { bytes })
     }
@@ -33,8 +31,7 @@ impl MemoryBudget {
     #[doc(hidden)]
     #[must_use]
     pub fn request_limit(settings: &StaticConfig) -> usize {
-        let none = OverrideMap::new();
-        let set = Layers::new(settings, &none, &none).broker_number("queued.max.request.bytes");
+        let set = settings.get(broker_keys::QUEUED_MAX_REQUEST_BYTES);
         match set.and_then(|bytes| usize::try_from(bytes).ok()) {
             Some(bytes) if bytes > 0 => bytes,
             _ => Self::of(settings).requests(),

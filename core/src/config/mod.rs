@@ -3,33 +3,40 @@
 //! The module has the config definitions ([`topic_key`], [`broker_key`]), the validated `server.properties` with its warnings
 //! ([`StaticConfig`]), the config layers ([`Layers`]) and typed results for the hot path ([`LogConfig`], [`BrokerSettings`]).
 //!
+//! Each config is one row in `broker_keys/`, `topic_keys.rs` or `group_keys.rs`, and Seedlog's code reads it by that row's typed handle.
+//!
 //! A topic's value is the first one found in: topic override, dynamic broker config, dynamic cluster-wide default,
 //! `server.properties`, built-in default. Names, types, bounds and messages are those of Kafka 4.4.0's own definition tables. One
 //! default differs on purpose: [`DURABLE_FLUSH_MESSAGES`].
 
-mod broker_keys;
+#[doc(hidden)]
+pub mod broker_keys;
 mod broker_settings;
 mod check;
 mod connection_limits;
-pub(crate) mod group_keys;
+#[doc(hidden)]
+pub mod group_keys;
 mod key;
 mod kind;
 mod layers;
 mod log_config;
 mod memory;
 mod security;
+#[doc(hidden)]
+pub mod setting;
 pub(crate) mod skips;
 mod static_config;
 mod synonyms;
 pub(crate) mod tiering;
-mod topic_keys;
+mod topic_configs;
+#[doc(hidden)]
+pub mod topic_keys;
 mod validation;
 
 pub use seedlog_wire::properties::{OverrideMap, Property, parse_properties};
 
 #[doc(hidden)]
 pub use self::group_keys::group_keys;
-pub(crate) use self::log_config::millionths;
 pub use self::{
     broker_keys::{broker_key, broker_keys},
     broker_settings::BrokerSettings,
@@ -47,6 +54,9 @@ pub use self::{
 };
 pub(crate) use self::{
     connection_limits::ConnectionLimits,
+    key::{Gate, KeepRule},
+    log_config::millionths,
     security::{SecurityName, redact},
+    topic_configs::TopicConfigs,
     validation::is_dynamic_store_setting,
 };

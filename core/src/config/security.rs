@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{OverrideMap, broker_key, topic_key};
+use super::{OverrideMap, broker_key, broker_keys, topic_key};
 
 const PREFIXES: [&str; 8] = [
     "connection.failed.authentication.",
@@ -28,9 +28,9 @@ const HARMLESS: [&str; 7] = [
     "sasl.login.",
     "sasl.oauthbearer.",
     "ssl.allow.",
-    "ssl.keymanager.algorithm",
-    "ssl.secure.random.implementation",
-    "ssl.trustmanager.algorithm",
+    broker_keys::SSL_KEYMANAGER_ALGORITHM.name(),
+    broker_keys::SSL_SECURE_RANDOM_IMPLEMENTATION.name(),
+    broker_keys::SSL_TRUSTMANAGER_ALGORITHM.name(),
 ];
 
 impl<'a> SecurityName<'a> {

@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
+use super::topic_keys;
 use crate::{config::OverrideMap, ids::Offset, sorted::StableSort};
 
-pub(crate) const SKIP: &str = "seedlog.remote.skip.offsets";
+pub(crate) const SKIP: &str = topic_keys::SEEDLOG_REMOTE_SKIP_OFFSETS.name();
 
 /// Parses a list of `PARTITION:FIRST-LAST`.
 pub(crate) fn parse(configs: &OverrideMap) -> Option<Vec<(i32, Range<Offset>)>> {

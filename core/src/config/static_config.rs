@@ -3,19 +3,24 @@
 use std::fmt;
 
 use super::{
-    OverrideMap,
-    broker_keys::{broker_key, broker_keys},
+    OverrideMap, broker_keys,
+    broker_keys::broker_key,
     connection_limits::ConnectionLimits,
     key::topic_key,
     kind::{ConfigError, trim},
     layers::Layers,
     security::{SecurityName, redacted},
+    setting::{BrokerSetting, Value},
     synonyms::{broker_config_group, topic_synonyms},
+    topic_keys,
     topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},
     validation::validate_broker_values,
 };
 
-const AUTHORIZER_KEYS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
+const AUTHORIZER_KEYS: [&str; 2] = [
+    broker_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name(),
+    broker_keys::SUPER_USERS.name(),
+];
 
 /// A config warning that is logged at startup and does not prevent it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -215,6 +220,21 @@ impl StaticConfig {
         self.values.get(name).map(String::as_str)
     }
 
+    /// Like [`Self::text`], for a handle.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn text_of<T: Value>(&self, setting: BrokerSetting<T>) -> Option<&str> {
+        self.text(setting.name())
+    }
+
+    /// Returns the value that applies without dynamic configs; `None` if it is null.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn get<T: Value>(&self, setting: BrokerSetting<T>) -> Option<T> {
+        let none = OverrideMap::new();
+        Layers::new(self, &none, &none).get(setting)
+    }
+
     /// Returns all settings by name.
     #[must_use]
     pub const fn values(&self) -> &OverrideMap {
@@ -231,11 +251,11 @@ impl StaticConfig {
 /// `broker.id` is the older name of `node.id`: whichever is set gives the other its value.
 fn name_node_by_both_names(values: &mut OverrideMap) {
     match (
-        values.get("broker.id").cloned(),
-        values.get("node.id").cloned(),
+        values.get(broker_keys::BROKER_ID.name()).cloned(),
+        values.get(broker_keys::NODE_ID.name()).cloned(),
     ) {
-        (Some(id), None) => values.insert("node.id".to_owned(), id),
-        (None, Some(id)) => values.insert("broker.id".to_owned(), id),
+        (Some(id), None) => values.insert(broker_keys::NODE_ID.name().to_owned(), id),
+        (None, Some(id)) => values.insert(broker_keys::BROKER_ID.name().to_owned(), id),
         _ => None,
     };
 }
@@ -251,25 +271,27 @@ fn number(values: &OverrideMap, name: &str) -> Option<i64> {
 
 fn has_authorizer(values: &OverrideMap) -> bool {
     values
-        .get("authorizer.class.name")
+        .get(broker_keys::AUTHORIZER_CLASS_NAME.name())
         .is_some_and(|class| !class.is_empty())
 }
 
 fn contradictions(values: &OverrideMap) -> Vec<ConfigError> {
     let mut errors = Vec::new();
-    if number(values, "node.id") != number(values, "broker.id") && values.contains_key("node.id") {
+    if number(values, broker_keys::NODE_ID.name()) != number(values, broker_keys::BROKER_ID.name())
+        && values.contains_key(broker_keys::NODE_ID.name())
+    {
         errors.push(ConfigError::new(
             "You must set `node.id` to the same value as `broker.id`.",
         ));
     }
     let mut super_users = values
-        .get("super.users")
+        .get(broker_keys::SUPER_USERS.name())
         .filter(|_| has_authorizer(values))
         .into_iter()
         .flat_map(|users| users.split(';'));
     if let Some(user) = super_users.find(|user| !user.trim().is_empty() && !user.contains(':')) {
         errors.push(ConfigError::value(
-            "super.users",
+            broker_keys::SUPER_USERS.name(),
             user,
             "a principal has the form User:alice",
         ));
@@ -285,15 +307,15 @@ fn findings(values: &OverrideMap) -> Vec<Finding> {
         .keys()
         .filter_map(|name| finding_about(values, name))
         .collect();
-    let flush = number(values, "log.flush.interval.messages");
+    let flush = number(values, broker_keys::LOG_FLUSH_INTERVAL_MESSAGES.name());
     let durable = DURABLE_FLUSH_MESSAGES.parse().ok();
     if flush != durable {
         let value = flush.unwrap_or(KAFKA_FLUSH_MESSAGES).to_string();
         findings.push(Finding::FlushRuleReplicated { value });
     }
     if let (Some(min), Some(factor)) = (
-        number(values, "min.insync.replicas"),
-        number(values, "default.replication.factor"),
+        number(values, topic_keys::MIN_INSYNC_REPLICAS.name()),
+        number(values, broker_keys::DEFAULT_REPLICATION_FACTOR.name()),
     ) && min > factor
     {
         findings.push(Finding::MinInsyncReplicasAboveReplicationFactor {
@@ -301,17 +323,17 @@ fn findings(values: &OverrideMap) -> Vec<Finding> {
             replication_factor: factor,
         });
     }
-    let policy = values.get("log.cleanup.policy");
+    let policy = values.get(broker_keys::LOG_CLEANUP_POLICY.name());
     if policy.is_some_and(|policy| policy.contains("compact"))
         && values
-            .get("log.cleaner.enable")
+            .get(broker_keys::LOG_CLEANER_ENABLE.name())
             .is_some_and(|enable| enable.eq_ignore_ascii_case("false"))
     {
         findings.push(Finding::NothingCompacts);
     }
     if let (Some(interval_ms), Some(timeout_ms)) = (
-        number(values, "broker.heartbeat.interval.ms"),
-        number(values, "broker.session.timeout.ms"),
+        number(values, broker_keys::BROKER_HEARTBEAT_INTERVAL_MS.name()),
+        number(values, broker_keys::BROKER_SESSION_TIMEOUT_MS.name()),
     ) && interval_ms.saturating_mul(2) > timeout_ms
     {
         findings.push(Finding::HeartbeatTooSlow {
@@ -331,10 +353,11 @@ fn finding_about(values: &OverrideMap, name: &str) -> Option<Finding> {
         if let Some(by) = stronger.copied().find(|other| values.contains_key(*other)) {
             return Some(Finding::Hidden { name: owned(), by });
         }
-        if name == "log.dir" && values.contains_key("log.dirs") {
+        if name == broker_keys::LOG_DIR.name() && values.contains_key(broker_keys::LOG_DIRS.name())
+        {
             return Some(Finding::Hidden {
                 name: owned(),
-                by: "log.dirs",
+                by: broker_keys::LOG_DIRS.name(),
             });
         }
         let lacks_authorizer = AUTHORIZER_KEYS.contains(&name) && !has_authorizer(values);

@@ -1,5 +1,7 @@
 //! Config synonyms: the broker defaults of topic configs, and alternative names of broker configs.
 
+use super::{ConfigKey, broker_keys, topic_key};
+
 /// How a broker config's value becomes the value of its topic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conversion {
@@ -25,55 +27,10 @@ impl Conversion {
     }
 }
 
-use Conversion::{HoursToMillis, MinutesToMillis, Same};
-
 /// Returns the broker configs that are defaults of topic config `name`; the first one that is set wins.
 #[must_use]
 pub fn topic_synonyms(name: &str) -> &'static [(&'static str, Conversion)] {
-    match name {
-        "segment.bytes" => &[("log.segment.bytes", Same)],
-        "segment.ms" => &[("log.roll.ms", Same), ("log.roll.hours", HoursToMillis)],
-        "segment.jitter.ms" => &[
-            ("log.roll.jitter.ms", Same),
-            ("log.roll.jitter.hours", HoursToMillis),
-        ],
-        "segment.index.bytes" => &[("log.index.size.max.bytes", Same)],
-        "flush.messages" => &[("log.flush.interval.messages", Same)],
-        "flush.ms" => &[
-            ("log.flush.interval.ms", Same),
-            ("log.flush.scheduler.interval.ms", Same),
-        ],
-        "retention.bytes" => &[("log.retention.bytes", Same)],
-        "retention.ms" => &[
-            ("log.retention.ms", Same),
-            ("log.retention.minutes", MinutesToMillis),
-            ("log.retention.hours", HoursToMillis),
-        ],
-        "max.message.bytes" => &[("message.max.bytes", Same)],
-        "index.interval.bytes" => &[("log.index.interval.bytes", Same)],
-        "delete.retention.ms" => &[("log.cleaner.delete.retention.ms", Same)],
-        "min.compaction.lag.ms" => &[("log.cleaner.min.compaction.lag.ms", Same)],
-        "max.compaction.lag.ms" => &[("log.cleaner.max.compaction.lag.ms", Same)],
-        "file.delete.delay.ms" => &[("log.segment.delete.delay.ms", Same)],
-        "min.cleanable.dirty.ratio" => &[("log.cleaner.min.cleanable.ratio", Same)],
-        "cleanup.policy" => &[("log.cleanup.policy", Same)],
-        "unclean.leader.election.enable" => &[("unclean.leader.election.enable", Same)],
-        "min.insync.replicas" => &[("min.insync.replicas", Same)],
-        "compression.type" => &[("compression.type", Same)],
-        "compression.gzip.level" => &[("compression.gzip.level", Same)],
-        "compression.lz4.level" => &[("compression.lz4.level", Same)],
-        "compression.zstd.level" => &[("compression.zstd.level", Same)],
-        "preallocate" => &[("log.preallocate", Same)],
-        "message.timestamp.type" => &[("log.message.timestamp.type", Same)],
-        "message.timestamp.before.max.ms" => &[("log.message.timestamp.before.max.ms", Same)],
-        "message.timestamp.after.max.ms" => &[("log.message.timestamp.after.max.ms", Same)],
-        "max.decompressed.message.bytes" => &[("max.decompressed.message.bytes", Same)],
-        "remote.copy.lag.bytes" => &[("log.remote.copy.lag.bytes", Same)],
-        "remote.copy.lag.ms" => &[("log.remote.copy.lag.ms", Same)],
-        "local.retention.ms" => &[("log.local.retention.ms", Same)],
-        "local.retention.bytes" => &[("log.local.retention.bytes", Same)],
-        _ => &[],
-    }
+    topic_key(name).map_or(&[], ConfigKey::synonyms)
 }
 
 /// Returns the synonyms of broker config `name`, highest precedence first; empty if it has none.
@@ -81,25 +38,40 @@ pub fn topic_synonyms(name: &str) -> &'static [(&'static str, Conversion)] {
 /// A value set in a higher layer hides all its synonyms in lower layers.
 #[must_use]
 pub fn broker_config_group(name: &str) -> &'static [&'static str] {
-    match name {
-        "log.roll.ms" | "log.roll.hours" => &["log.roll.ms", "log.roll.hours"],
-        "log.roll.jitter.ms" | "log.roll.jitter.hours" => {
-            &["log.roll.jitter.ms", "log.roll.jitter.hours"]
-        }
-        "log.retention.ms" | "log.retention.minutes" | "log.retention.hours" => &[
-            "log.retention.ms",
-            "log.retention.minutes",
-            "log.retention.hours",
+    const GROUPS: [&[&str]; 3] = [
+        &[
+            broker_keys::LOG_ROLL_MS.name(),
+            broker_keys::LOG_ROLL_HOURS.name(),
         ],
-        // One-sided on purpose: the scheduler interval is a setting of its own that serves as default.
-        "log.flush.interval.ms" => &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
-        _ => &[],
+        &[
+            broker_keys::LOG_ROLL_JITTER_MS.name(),
+            broker_keys::LOG_ROLL_JITTER_HOURS.name(),
+        ],
+        &[
+            broker_keys::LOG_RETENTION_MS.name(),
+            broker_keys::LOG_RETENTION_MINUTES.name(),
+            broker_keys::LOG_RETENTION_HOURS.name(),
+        ],
+    ];
+    const FLUSH: &[&str] = &[
+        broker_keys::LOG_FLUSH_INTERVAL_MS.name(),
+        broker_keys::LOG_FLUSH_SCHEDULER_INTERVAL_MS.name(),
+    ];
+
+    // One-sided on purpose: the scheduler interval is a setting of its own that serves as default.
+    if name == FLUSH[0] {
+        return FLUSH;
     }
+    let group = GROUPS.into_iter().find(|group| group.contains(&name));
+    group.unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{
+        Conversion::{HoursToMillis, MinutesToMillis},
+        *,
+    };
     use crate::config::{broker_key, topic_keys};
 
     #[test]

@@ -1,6 +1,9 @@
 //! The configs of a topic with `remote.storage.enable=true` (KIP-405, KIP-950).
 
-use super::{ConfigError, Layers, LogConfig, OverrideMap};
+use super::{
+    ConfigError, Layers, LogConfig, OverrideMap, TopicConfigs, broker_keys, setting::TopicSetting,
+    topic_keys,
+};
 
 /// A local limit with this value equals the total limit.
 const SAME_AS_TOTAL: i64 = -2;
@@ -20,20 +23,16 @@ pub(crate) struct TierConfig {
 }
 
 impl TierConfig {
-    pub(crate) fn of(
-        layers: &Layers<'_>,
-        overrides: &OverrideMap,
-        config: &LogConfig,
-    ) -> Option<Self> {
+    pub(crate) fn of(configs: &TopicConfigs<'_>, config: &LogConfig) -> Option<Self> {
         if !config.remote_storage_enable {
             return None;
         }
-        let is_copy_disabled = is_set(overrides, "remote.log.copy.disable");
-        let limit = |name: &str, total: Option<i64>| {
+        let is_copy_disabled = is_copy_disabled(configs);
+        let limit = |setting, total: Option<i64>| {
             let total = total.filter(|it| *it >= 0);
             // A broker's default may contradict the topic's configs.
-            let local = Some(local_limit(layers, overrides, name))
-                .filter(|it| *it >= 0 && !is_copy_disabled);
+            let local =
+                Some(local_limit(configs, setting)).filter(|it| *it >= 0 && !is_copy_disabled);
             TierLimit {
                 total,
                 local: local.into_iter().chain(total).min(),
@@ -41,8 +40,8 @@ impl TierConfig {
         };
         Some(Self {
             is_copy_disabled,
-            ms: limit("retention.ms", config.retention_ms),
-            bytes: limit("retention.bytes", config.retention_bytes),
+            ms: limit(topic_keys::LOCAL_RETENTION_MS, config.retention_ms),
+            bytes: limit(topic_keys::LOCAL_RETENTION_BYTES, config.retention_bytes),
         })
     }
 }
@@ -54,20 +53,23 @@ pub(crate) fn is_set(configs: &OverrideMap, name: &str) -> bool {
 }
 
 pub(crate) fn has_store(layers: &Layers<'_>) -> bool {
-    is_set(layers.fixed().values(), "remote.log.storage.system.enable")
+    layers
+        .fixed()
+        .get(broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE)
+        == Some(true)
 }
 
-fn local_limit(layers: &Layers<'_>, overrides: &OverrideMap, name: &str) -> i64 {
-    let own = overrides
-        .get(&format!("local.{name}"))
-        .and_then(|text| super::kind::trim(text).parse().ok());
-    own.or_else(|| layers.broker_number(&format!("log.local.{name}")))
-        .unwrap_or(SAME_AS_TOTAL)
+fn is_copy_disabled(configs: &TopicConfigs<'_>) -> bool {
+    configs.get(topic_keys::REMOTE_LOG_COPY_DISABLE) == Some(true)
+}
+
+fn local_limit(configs: &TopicConfigs<'_>, setting: TopicSetting<i64>) -> i64 {
+    configs.get(setting).unwrap_or(SAME_AS_TOTAL)
 }
 
 pub(super) fn validate(
     layers: &Layers<'_>,
-    overrides: &OverrideMap,
+    configs: &TopicConfigs<'_>,
     config: &LogConfig,
 ) -> Result<(), ConfigError> {
     if !has_store(layers) {
@@ -80,23 +82,33 @@ pub(super) fn validate(
             "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.",
         ));
     }
-    for (name, total) in [
-        ("retention.bytes", config.retention_bytes),
-        ("retention.ms", config.retention_ms),
+
+    for (name, local_setting, total) in [
+        (
+            topic_keys::RETENTION_BYTES,
+            topic_keys::LOCAL_RETENTION_BYTES,
+            config.retention_bytes,
+        ),
+        (
+            topic_keys::RETENTION_MS,
+            topic_keys::LOCAL_RETENTION_MS,
+            config.retention_ms,
+        ),
     ] {
-        let (local, total) = (local_limit(layers, overrides, name), total.unwrap_or(-1));
+        let local = local_limit(configs, local_setting);
+        let total = total.unwrap_or(-1);
         let why = match local {
             SAME_AS_TOTAL => continue,
             -1 if total >= 0 => format!("Value must not be -1 as {name} value is set as {total}."),
             _ if (0..local).contains(&total) => {
                 format!("Value must not be more than {name} property value: {total}")
             }
-            _ if local != total && is_set(overrides, "remote.log.copy.disable") => {
+            _ if local != total && is_copy_disabled(configs) => {
                 format!("remote.log.copy.disable=true needs the value of {name}, or -2.")
             }
             _ => continue,
         };
-        return Err(ConfigError::value(&format!("local.{name}"), local, &why));
+        return Err(ConfigError::value(local_setting.name(), local, &why));
     }
     Ok(())
 }

@@ -1,13 +1,14 @@
 //! Validation across configs: conflicts, and restrictions on dynamic updates.
 
 use super::{
-    OverrideMap,
+    OverrideMap, TopicConfigs, broker_keys,
     broker_keys::broker_key,
     connection_limits::ConnectionLimits,
-    key::{UpdateMode, topic_key, topic_keys},
+    key::{UpdateMode, topic_key},
     kind::ConfigError,
     layers::Layers,
     synonyms::topic_synonyms,
+    topic_keys,
 };
 
 /// Checks that broker configs are consistent; `number` returns the effective value, `None` for null.
@@ -39,37 +40,49 @@ pub(super) fn validate_broker_values(
         _ => true,
     };
     require(
-        first("segment.ms").is_none_or(|ms| ms >= 1),
+        first(topic_keys::SEGMENT_MS.name()).is_none_or(|ms| ms >= 1),
         "log.roll.ms must be greater than or equal to 1",
     )?;
     require(
-        first("segment.jitter.ms").is_none_or(|ms| ms >= 0),
+        first(topic_keys::SEGMENT_JITTER_MS.name()).is_none_or(|ms| ms >= 0),
         "log.roll.jitter.ms must be greater than or equal to 0",
     )?;
     // Any negative retention means "no limit"; only zero is invalid.
     require(
-        first("retention.ms") != Some(0),
+        first(topic_keys::RETENTION_MS.name()) != Some(0),
         "log.retention.ms must be unlimited (-1) or, greater than or equal to 1",
     )?;
-    let buffer = number("log.cleaner.dedupe.buffer.size").unwrap_or(i64::MAX);
-    let threads = number("log.cleaner.threads").unwrap_or(1).max(1);
+    let buffer = number(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE.name()).unwrap_or(i64::MAX);
+    let threads = number(broker_keys::LOG_CLEANER_THREADS.name())
+        .unwrap_or(1)
+        .max(1);
     require(
         buffer / threads > 1024 * 1024,
         "log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.",
     )?;
     require(
-        at_most("replica.fetch.wait.max.ms", "replica.socket.timeout.ms"),
+        at_most(
+            broker_keys::REPLICA_FETCH_WAIT_MAX_MS.name(),
+            broker_keys::REPLICA_SOCKET_TIMEOUT_MS.name(),
+        ),
         "replica.socket.timeout.ms should always be at least replica.fetch.wait.max.ms \
          to prevent unnecessary socket timeouts",
     )?;
     require(
-        at_most("replica.fetch.wait.max.ms", "replica.lag.time.max.ms"),
+        at_most(
+            broker_keys::REPLICA_FETCH_WAIT_MAX_MS.name(),
+            broker_keys::REPLICA_LAG_TIME_MAX_MS.name(),
+        ),
         "replica.fetch.wait.max.ms should always be less than or equal to replica.lag.time.max.ms \
          to prevent frequent changes in ISR",
     )?;
-    let queued = number("queued.max.request.bytes").unwrap_or(-1);
+    let queued = number(broker_keys::QUEUED_MAX_REQUEST_BYTES.name()).unwrap_or(-1);
     require(
-        queued <= 0 || at_most("socket.request.max.bytes", "queued.max.request.bytes"),
+        queued <= 0
+            || at_most(
+                broker_keys::SOCKET_REQUEST_MAX_BYTES.name(),
+                broker_keys::QUEUED_MAX_REQUEST_BYTES.name(),
+            ),
         "queued.max.request.bytes must be larger or equal to socket.request.max.bytes",
     )
 }
@@ -92,7 +105,10 @@ pub fn validate_topic_overrides(
             key.parse(text)?;
         }
     }
-    let config = layers.log_config(overrides)?;
+
+    let defaults = layers.log_defaults();
+    let configs = TopicConfigs::new(*layers, &defaults, overrides);
+    let config = configs.log()?;
     if config.min_compaction_lag_ms > config.max_compaction_lag_ms {
         return Err(ConfigError::new(format!(
             "conflict topic config setting min.compaction.lag.ms ({}) > max.compaction.lag.ms ({})",
@@ -100,23 +116,23 @@ pub fn validate_topic_overrides(
         )));
     }
     if config.remote_storage_enable {
-        super::tiering::validate(layers, overrides, &config)?;
+        super::tiering::validate(layers, &configs, &config)?;
     }
     Ok(())
 }
 
 /// Configs of key stores: they can change only under a listener's prefix.
 const SECURITY_CONFIGS: [&str; 10] = [
-    "ssl.key.password",
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.keystore.location",
-    "ssl.keystore.password",
-    "ssl.keystore.type",
-    "ssl.truststore.certificates",
-    "ssl.truststore.location",
-    "ssl.truststore.password",
-    "ssl.truststore.type",
+    broker_keys::SSL_KEY_PASSWORD.name(),
+    broker_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN.name(),
+    broker_keys::SSL_KEYSTORE_KEY.name(),
+    broker_keys::SSL_KEYSTORE_LOCATION.name(),
+    broker_keys::SSL_KEYSTORE_PASSWORD.name(),
+    broker_keys::SSL_KEYSTORE_TYPE.name(),
+    broker_keys::SSL_TRUSTSTORE_CERTIFICATES.name(),
+    broker_keys::SSL_TRUSTSTORE_LOCATION.name(),
+    broker_keys::SSL_TRUSTSTORE_PASSWORD.name(),
+    broker_keys::SSL_TRUSTSTORE_TYPE.name(),
 ];
 
 /// Returns whether `name` is a listener's key store or trust store setting, which the driver applies at run time.
@@ -197,7 +213,7 @@ fn validate_steps(before: &Layers<'_>, after: &Layers<'_>) -> Result<(), ConfigE
         let (old, new) = (before.broker_number(name)?, after.broker_number(name)?);
         (old != new).then_some((old, new))
     };
-    if let Some((old, new)) = change("log.cleaner.threads") {
+    if let Some((old, new)) = change(broker_keys::LOG_CLEANER_THREADS.name()) {
         if new < 1 {
             return wrap("Log cleaner threads should be at least 1".to_owned());
         }
@@ -213,10 +229,10 @@ fn validate_steps(before: &Layers<'_>, after: &Layers<'_>) -> Result<(), ConfigE
         }
     }
     let pools = [
-        "background.threads",
-        "num.io.threads",
-        "num.recovery.threads.per.data.dir",
-        "num.replica.fetchers",
+        broker_keys::BACKGROUND_THREADS.name(),
+        broker_keys::NUM_IO_THREADS.name(),
+        broker_keys::NUM_RECOVERY_THREADS_PER_DATA_DIR.name(),
+        broker_keys::NUM_REPLICA_FETCHERS.name(),
     ];
     for name in pools {
         let Some((old, new)) = change(name) else {

@@ -9,7 +9,12 @@ use super::{
         METADATA_VERSION_MAX, Record,
     },
 };
-use crate::{acl::SUBNETS_LEVEL, config::Layers, ids::NodeId, sorted::SortedMap};
+use crate::{
+    acl::SUBNETS_LEVEL,
+    config::{Gate, Layers, broker_keys},
+    ids::NodeId,
+    sorted::SortedMap,
+};
 
 /// Kafka's feature whose level 1 enables the consumer rebalance protocol (KIP-848).
 pub(crate) const GROUP_VERSION: &str = "group.version";
@@ -113,7 +118,7 @@ pub(crate) fn highest_common_levels(image: &MetadataImage, voters: &VoterFeature
 
 /// Returns the setting that limits the metadata version of a new cluster.
 pub(crate) fn initial_level_max(layers: &Layers<'_>) -> u16 {
-    let level = layers.broker_number("seedlog.initial.metadata.version");
+    let level = layers.get(broker_keys::SEEDLOG_INITIAL_METADATA_VERSION);
     level
         .and_then(|it| it.try_into().ok())
         .unwrap_or(METADATA_VERSION_MAX)
@@ -193,8 +198,6 @@ pub(crate) enum Capability {
     ManifestBackups,
     /// `seedlog.remote.skip.offsets`.
     SkippedOffsets,
-    /// The topic configs of Kafka 4.4, which earlier releases reject.
-    NewTopicConfigs,
     /// Links, mirror topics, and their marks in producer snapshots and committed offsets.
     ClusterLinks,
     /// What a link has seen of a group's commits, in that group's committed offsets.
@@ -236,7 +239,6 @@ impl Capability {
             Self::RepairCopies => ("repair copies of remote segments", METADATA_VERSION, 6),
             Self::ManifestBackups => ("backups of manifests", METADATA_VERSION, 6),
             Self::SkippedOffsets => ("skipped remote offsets", METADATA_VERSION, 6),
-            Self::NewTopicConfigs => ("the topic configs of Kafka 4.4", METADATA_VERSION, 6),
             Self::ClusterLinks => ("cluster links", METADATA_VERSION, 6),
             Self::LinkSightings => ("a link's sightings", METADATA_VERSION, 8),
             Self::LinkExclusions => ("a link's exclusions", METADATA_VERSION, 7),
@@ -262,10 +264,19 @@ impl MetadataImage {
 
     /// Like [`Self::supports`]; the error tells the operator how to enable the capability.
     pub(crate) fn require(&self, capability: Capability) -> Result<(), String> {
-        if self.supports(capability) {
+        let (name, feature, level) = capability.requirement();
+        self.require_level(name, feature, level)
+    }
+
+    /// Like [`Self::require`], for a config.
+    pub(crate) fn pass_gate(&self, gate: Gate) -> Result<(), String> {
+        self.require_level(gate.subject, METADATA_VERSION, gate.level)
+    }
+
+    fn require_level(&self, name: &str, feature: &str, level: u16) -> Result<(), String> {
+        if self.feature_level(feature) >= level {
             return Ok(());
         }
-        let (name, feature, level) = capability.requirement();
         Err(format!(
             "{name} need {feature}={level}, but the cluster is at level {}: upgrade every node, then run `seedlog cluster upgrade`",
             self.feature_level(feature)

@@ -30,16 +30,15 @@ pub(crate) use self::{
     share::{ShareCoordinator, StateOutcome, share_state_error},
     txn::{PartitionErrors, TransactionCoordinator, Verification, transaction_error},
 };
-use crate::config::{Layers, OverrideMap};
+use crate::config::{Layers, broker_keys, setting::BrokerSetting};
 
-pub(crate) const GROUP_STATE_LIMIT: &str = "seedlog.group.state.max.bytes";
-pub(crate) const TRANSACTION_STATE_LIMIT: &str = "seedlog.transaction.state.max.bytes";
+pub(crate) const TRANSACTION_STATE_LIMIT: &str =
+    broker_keys::SEEDLOG_TRANSACTION_STATE_MAX_BYTES.name();
 
-pub(crate) fn state_limit(layers: &Layers<'_>, setting: &str) -> usize {
+pub(crate) fn state_limit(layers: &Layers<'_>, setting: BrokerSetting<i64>) -> usize {
     // A controller that does not know the setting may have stored any value.
-    let none = OverrideMap::new();
-    let bytes = (layers.broker_number(setting))
-        .or_else(|| Layers::new(layers.fixed(), &none, &none).broker_number(setting))
+    let bytes = (layers.get(setting))
+        .or_else(|| layers.fixed().get(setting))
         .expect("the setting has a default");
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }

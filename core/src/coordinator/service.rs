@@ -10,7 +10,7 @@ use super::{
     shard::{CoordinatorKind, ReplyToken, Shard},
 };
 use crate::{
-    config::Layers,
+    config::{Layers, broker_keys},
     controller::{Capability, decide::OFFSETS_TOPIC, image::Change},
     ids::ConnectionId,
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
@@ -66,9 +66,9 @@ pub(crate) struct Coordinator<S: Shard> {
 
 impl GroupCoordinator {
     pub(crate) fn new(layers: &Layers<'_>) -> Self {
-        let number = |name: &str| {
+        let number = |setting| {
             let value = layers
-                .broker_number(name)
+                .get(setting)
                 .and_then(|value| u32::try_from(value).ok());
             value.expect("the setting is a positive int with a default")
         };
@@ -76,8 +76,8 @@ impl GroupCoordinator {
             topic: OFFSETS_TOPIC,
             origin: Origin::GroupCoordinator,
             capability: Capability::Groups,
-            commit_timeout_ms: u64::from(number("offsets.commit.timeout.ms")),
-            load_buffer_bytes: number("offsets.load.buffer.size"),
+            commit_timeout_ms: u64::from(number(broker_keys::OFFSETS_COMMIT_TIMEOUT_MS)),
+            load_buffer_bytes: number(broker_keys::OFFSETS_LOAD_BUFFER_SIZE),
             compression: super::group::compression(layers),
         };
         Self::with_config(config)

@@ -1,62 +1,41 @@
 //! The broker settings that decide what is kept or acknowledged. While brokers differ in one, the value that keeps more applies.
 
+use std::sync::LazyLock;
+
 use crate::{
-    config::{Layers, OverrideMap, StaticConfig, topic_key, topic_synonyms},
+    config::{
+        ConfigKey, KeepRule, Layers, OverrideMap, StaticConfig, broker_keys, topic_key, topic_keys,
+        topic_synonyms,
+    },
     controller::{Capability, image::MetadataImage},
     ids::NodeId,
     protocol::health::{Condition, ConditionKind},
-    sorted::SortedMap,
+    sorted::{SortedMap, StableSort},
 };
-
-/// Which of two values keeps more.
-#[derive(Clone, Copy, Debug)]
-enum Rule {
-    Larger,
-    /// Any negative value is unlimited, and is written as this one.
-    LargerOrUnlimited(i64),
-    Smaller,
-    False,
-    /// The policies that both have.
-    CommonPolicies,
-    /// Neither: `LogAppendTime` discards the producer's timestamp, and `CreateTime` lets an old one expire the record.
-    TimestampType,
-}
 
 /// A setting in which brokers may differ.
 #[derive(Clone, Copy, Debug)]
 struct Setting {
     /// The name of the topic config, where there is one.
     name: &'static str,
-    rule: Rule,
+    rule: KeepRule,
 }
 
-const DELETE_TOPICS: Setting = Setting::new("delete.topic.enable", Rule::False);
+const DELETE_TOPICS: Setting =
+    Setting::of(broker_keys::DELETE_TOPIC_ENABLE.key()).expect("its row has a rule");
 
-/// `min.insync.replicas` is missing because it is always cluster-wide.
-const SETTINGS: [Setting; 17] = [
-    Setting::new("cleanup.policy", Rule::CommonPolicies),
-    Setting::new("default.replication.factor", Rule::Larger),
-    Setting::new("delete.retention.ms", Rule::Larger),
-    DELETE_TOPICS,
-    Setting::new("flush.messages", Rule::Smaller),
-    Setting::new("flush.ms", Rule::Smaller),
-    Setting::new("local.retention.bytes", Rule::LargerOrUnlimited(-2)),
-    Setting::new("local.retention.ms", Rule::LargerOrUnlimited(-2)),
-    Setting::new("max.compaction.lag.ms", Rule::Larger),
-    Setting::new("message.timestamp.type", Rule::TimestampType),
-    Setting::new("min.compaction.lag.ms", Rule::Larger),
-    Setting::new("offsets.retention.minutes", Rule::Larger),
-    Setting::new("producer.id.expiration.ms", Rule::Larger),
-    Setting::new("retention.bytes", Rule::LargerOrUnlimited(-1)),
-    Setting::new("retention.ms", Rule::LargerOrUnlimited(-1)),
-    Setting::new("transactional.id.expiration.ms", Rule::Larger),
-    Setting::new("unclean.leader.election.enable", Rule::False),
-];
+/// Sorted by name. `min.insync.replicas` has no rule, because it is always cluster-wide.
+static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
+    let keys = topic_keys().iter().chain(broker_keys());
+    let mut settings = Vec::from_iter(keys.filter_map(Setting::of));
+    settings.stable_sort_by_key(|setting| setting.name);
+    settings
+});
 
-/// By the bits of [`Rule::parse`]: 1 for `delete`, 2 for `compact`.
+/// By the bits of [`KeepRule::parse`]: 1 for `delete`, 2 for `compact`.
 const POLICIES: [&str; 4] = ["", "delete", "compact", "compact,delete"];
 
-impl Rule {
+impl KeepRule {
     /// Maps a value to a number that [`Self::merge`] can compare.
     fn parse(self, text: &str) -> Option<i64> {
         match self {
@@ -96,8 +75,14 @@ impl Rule {
 }
 
 impl Setting {
-    const fn new(name: &'static str, rule: Rule) -> Self {
-        Self { name, rule }
+    const fn of(key: &ConfigKey) -> Option<Self> {
+        match key.keep_rule() {
+            Some(rule) => Some(Self {
+                name: key.name(),
+                rule,
+            }),
+            None => None,
+        }
     }
 
     /// Returns the broker settings behind this one, strongest first.
@@ -122,8 +107,12 @@ impl Setting {
 }
 
 fn retention_settings() -> impl Iterator<Item = Setting> {
-    let names = ["cleanup.policy", "retention.bytes", "retention.ms"];
-    (SETTINGS.into_iter()).filter(move |setting| names.contains(&setting.name))
+    let names = [
+        topic_keys::CLEANUP_POLICY.name(),
+        topic_keys::RETENTION_BYTES.name(),
+        topic_keys::RETENTION_MS.name(),
+    ];
+    (SETTINGS.iter().copied()).filter(move |setting| names.contains(&setting.name))
 }
 
 /// Returns the broker settings by which the records of a topic without configs expire.
@@ -161,7 +150,7 @@ pub(crate) struct Defaults {
 
 impl Defaults {
     pub(crate) fn new(node_id: NodeId, fixed: &StaticConfig) -> Self {
-        let names = SETTINGS.into_iter().flat_map(Setting::broker_names);
+        let names = SETTINGS.iter().copied().flat_map(Setting::broker_names);
         let set = |name: &str| Some((name.to_owned(), fixed.text(name)?.to_owned()));
         Self {
             node_id,
@@ -217,7 +206,7 @@ impl Defaults {
         if layers.windows(2).all(is_alike) {
             return agreed;
         }
-        for setting in SETTINGS {
+        for &setting in &*SETTINGS {
             let mut by_value: SortedMap<i64, Vec<String>> = SortedMap::new();
             for (id, layers) in &layers {
                 if let Some(value) = setting.value(layers) {

@@ -2,6 +2,7 @@
 
 use super::{Call, Frontend, Services, metadata::text};
 use crate::{
+    config::broker_keys,
     ids::ConnectionId,
     logdir::ClosedSize,
     protocol::{
@@ -150,8 +151,8 @@ pub(super) fn execute(
 
 pub(super) fn path(services: &Services<'_>) -> String {
     let layers = services.cluster.layers();
-    ["log.dirs", "log.dir"]
-        .iter()
-        .find_map(|name| layers.broker_value(name).text)
+    layers
+        .get(broker_keys::LOG_DIRS)
+        .or_else(|| layers.get(broker_keys::LOG_DIR))
         .unwrap_or_default()
 }

@@ -5,6 +5,7 @@ use std::{collections::VecDeque, ops::Range};
 use super::{Call, Frontend, RequestContext, Services};
 use crate::{
     batch::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID},
+    config::broker_keys,
     controller::Capability,
     coordinator::CoordinatorKind,
     protocol::{
@@ -60,7 +61,7 @@ pub(super) fn execute(
             let max_ms = services
                 .cluster
                 .layers()
-                .broker_number("transaction.max.timeout.ms");
+                .get(broker_keys::TRANSACTION_MAX_TIMEOUT_MS);
             if (1..=max_ms.unwrap_or(0)).contains(&request.transaction_timeout_ms.into()) {
                 return frontend.coordinate(
                     CoordinatorKind::Transaction,

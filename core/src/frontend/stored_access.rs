@@ -13,7 +13,7 @@
 use super::{Decoded, Frontend, Services, Step, authentication};
 use crate::{
     acl::Authorizer,
-    config::{Layers, OverrideMap, StaticConfig},
+    config::{Layers, StaticConfig, broker_keys},
     ids::ConnectionId,
     planted::{Planted, PlantedSet},
     protocol::{ApiKey, Listener},
@@ -23,7 +23,7 @@ use crate::{
     time::Instant,
 };
 
-const STALENESS_LIMIT: &str = "seedlog.access.max.staleness.ms";
+const STALENESS_LIMIT: &str = broker_keys::SEEDLOG_ACCESS_MAX_STALENESS_MS.name();
 
 /// Whether a connection's login lets a request go on.
 pub(super) enum LoginCheck {
@@ -54,8 +54,7 @@ pub(crate) struct StoredAccess {
 
 impl StoredAccess {
     pub(super) fn new(fixed: &StaticConfig, listeners: &[ListenerSecurity]) -> Self {
-        let none = OverrideMap::new();
-        let limit = Layers::new(fixed, &none, &none).broker_number(STALENESS_LIMIT);
+        let limit = fixed.get(broker_keys::SEEDLOG_ACCESS_MAX_STALENESS_MS);
         let mut mechanisms = listeners.iter().flat_map(|it| it.mechanisms.keys());
         Self {
             is_used: Authorizer::of(fixed).is_some()
@@ -68,7 +67,7 @@ impl StoredAccess {
 
     pub(crate) fn configure(&mut self, layers: &Layers<'_>, planted: PlantedSet) {
         // A controller that does not know the setting may have stored any value.
-        if let Some(limit) = layers.broker_number(STALENESS_LIMIT) {
+        if let Some(limit) = layers.get(broker_keys::SEEDLOG_ACCESS_MAX_STALENESS_MS) {
             self.staleness_ms_max = limit.cast_unsigned();
         }
         if planted.has(Planted::QUORUM_LOSS_STOPS_CLIENTS) {

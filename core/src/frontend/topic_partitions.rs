@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     acl::{Operation, Resource},
+    config::broker_keys,
     controller::{
         decide::{invalid_topic_name, is_internal_topic},
         image::{MetadataImage, NO_LEADER, PartitionImage},
@@ -58,7 +59,7 @@ pub(super) fn execute(
     let cluster = &*services.cluster;
     let limit = cluster
         .layers()
-        .broker_number("max.request.partition.size.limit")
+        .get(broker_keys::MAX_REQUEST_PARTITION_SIZE_LIMIT)
         .unwrap_or(i64::MAX);
     let page = Page {
         image: cluster.image(),

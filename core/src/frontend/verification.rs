@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use super::{Call, CheckedFrame, Frontend, RequestContext, Services, TopicRef, produce};
 use crate::{
     batch::BatchHeader,
+    config::broker_keys,
     controller::decide::{OFFSETS_TOPIC, is_internal_topic},
     coordinator::{
         CoordinatorKind, PartitionErrors, Verification, VerificationGuard, partition_for,
@@ -228,13 +229,9 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, mut write: Writ
 }
 
 fn is_enabled(services: &Services<'_>) -> bool {
-    let value = services
-        .cluster
-        .layers()
-        .broker_value("transaction.partition.verification.enable")
-        .text;
+    let layers = services.cluster.layers();
     !services.planted.has(Planted::UNVERIFIED_TXN_WRITE)
-        && !value.is_some_and(|text| text.trim().eq_ignore_ascii_case("false"))
+        && layers.get(broker_keys::TRANSACTION_PARTITION_VERIFICATION_ENABLE) != Some(false)
 }
 
 fn finish(frontend: &mut Frontend, services: &mut Services<'_>, write: Write) {

@@ -4,10 +4,13 @@
 //! follow the metadata of a cluster that is not its own, and two clusters would share their objects in a store. So the stored id
 //! always ends with a random part, and clients are told only the chosen part.
 
-use crate::{config::OverrideMap, ids::Uuid};
+use crate::{
+    config::{OverrideMap, broker_keys},
+    ids::Uuid,
+};
 
 /// The setting with the id that an operator has chosen.
-pub const CHOSEN: &str = "seedlog.initial.cluster.id";
+pub const CHOSEN: &str = broker_keys::SEEDLOG_INITIAL_CLUSTER_ID.name();
 
 /// The length of a UUID as text.
 const RANDOM_BYTES: usize = 22;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use rand::Rng;
 
 use crate::{
-    config::MemoryBudget,
+    config::{MemoryBudget, broker_keys},
     controller::image::MetadataImage,
     coordinator::{BrokerCall, BrokerCaller},
     ids::NodeId,
@@ -60,17 +60,13 @@ impl Shared {
 
     pub(super) fn configure(&mut self, env: &Env<'_>) {
         let layers = env.cluster().layers();
-        let number = |name| {
-            layers
-                .broker_number(name)
-                .expect("the setting has a default")
-        };
-        self.sync_interval_ms = number("seedlog.link.sync.interval.ms").unsigned_abs();
+        let number = |setting| layers.get(setting).expect("the setting has a default");
+        self.sync_interval_ms = number(broker_keys::SEEDLOG_LINK_SYNC_INTERVAL_MS).unsigned_abs();
         // Healthy offsets are up to one interval old, so a lower limit would fail the status all the time.
-        self.offsets_age_ms_max = number("seedlog.link.offsets.max.age.ms")
+        self.offsets_age_ms_max = number(broker_keys::SEEDLOG_LINK_OFFSETS_MAX_AGE_MS)
             .unsigned_abs()
             .max(self.sync_interval_ms.saturating_mul(3));
-        let bytes_per_second = number("seedlog.link.fetch.max.bytes.per.second");
+        let bytes_per_second = number(broker_keys::SEEDLOG_LINK_FETCH_MAX_BYTES_PER_SECOND);
         self.limit = (bytes_per_second < i64::MAX).then_some(RateLimit {
             bytes_per_second,
             is_balancer: false,

@@ -16,6 +16,7 @@ use crate::{
     boundary::Effect,
     capacity::Capacity,
     client::{Address, ClientConfig, ClientInput, ClientOutput, source::SourceClient},
+    config::broker_keys,
     controller::{
         image::MetadataImage,
         records::{LinkExclusionsV1, LinkV1},
@@ -332,7 +333,7 @@ fn connect(host: &mut Host<'_, '_>, link: &LinkV1, purpose: Purpose) -> SourceCl
         Purpose::Fetch => {
             // Followers can fetch any batch that a request could have brought.
             let layers = host.env.cluster().layers();
-            let limit = layers.broker_number("socket.request.max.bytes");
+            let limit = layers.get(broker_keys::SOCKET_REQUEST_MAX_BYTES);
             let limit = limit.and_then(|bytes| bytes.try_into().ok()).unwrap_or(0);
             config.response_bytes_max = config.response_bytes_max.max(limit);
         }

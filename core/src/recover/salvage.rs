@@ -6,6 +6,7 @@ use super::{
     replay, root,
 };
 use crate::{
+    config::topic_keys,
     controller::{
         features::{VoterFeatures, highest_common_levels},
         image::{ConfigResource, MetadataImage},
@@ -138,7 +139,11 @@ fn rebuild_image(
         let mut first = highest_common_levels(&image, &VoterFeatures::new());
         first.extend([
             ClusterIdV1 { cluster_id }.into(),
-            config(ConfigResource::all_brokers(), "min.insync.replicas", "1"),
+            config(
+                ConfigResource::all_brokers(),
+                topic_keys::MIN_INSYNC_REPLICAS.name(),
+                "1",
+            ),
         ]);
         first
             .iter()
@@ -197,8 +202,11 @@ impl StoppedNode {
 
     fn suspend_retention(&mut self) -> Result<(), RecoverError> {
         let unlimited = |name: &str| {
-            ["retention.ms", "retention.bytes"]
-                .map(|key| config(ConfigResource::topic(name), key, "-1"))
+            [
+                topic_keys::RETENTION_MS.name(),
+                topic_keys::RETENTION_BYTES.name(),
+            ]
+            .map(|key| config(ConfigResource::topic(name), key, "-1"))
         };
         let records: Vec<Record> = self
             .image
@@ -221,7 +229,11 @@ impl StoppedNode {
         } else {
             "delete"
         };
-        let policy = config(ConfigResource::topic(name), "cleanup.policy", policy);
+        let policy = config(
+            ConfigResource::topic(name),
+            topic_keys::CLEANUP_POLICY.name(),
+            policy,
+        );
         let topic = TopicV1 {
             topic_id,
             name: name.to_owned(),

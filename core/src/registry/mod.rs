@@ -39,17 +39,17 @@ pub(crate) use self::{
     records::Record,
     store::Store,
 };
-use crate::config::Layers;
+use crate::config::{Layers, broker_keys};
 
 pub const TOPIC: &str = "_schemas";
 
 /// The setting that turns the registry on.
-pub const LISTENER: &str = "seedlog.schema.registry.listener";
+pub const LISTENER: &str = broker_keys::SEEDLOG_SCHEMA_REGISTRY_LISTENER.name();
 
 /// The ACLs of a subject are topic ACLs on its name with this prefix, which no topic name can have.
 pub const ACL_PREFIX: &str = "/subjects/";
 
-pub(crate) const STATE_LIMIT: &str = "seedlog.schema.registry.state.max.bytes";
+pub(crate) const STATE_LIMIT: &str = broker_keys::SEEDLOG_SCHEMA_REGISTRY_STATE_MAX_BYTES.name();
 
 /// Without the setting, `_schemas` is an ordinary topic, which another registry may use.
 pub(crate) fn owns(layers: &Layers<'_>, topic: &str) -> bool {

@@ -4,6 +4,7 @@
 
 use crate::{
     cluster::Cluster,
+    config::broker_keys,
     protocol::health::{Condition, ConditionKind},
     replication::{Partitions, SlotId},
     storage::{Completion, FaultKind},
@@ -67,7 +68,9 @@ impl DiskSpace {
             return None;
         }
         let fixed = cluster.layers().fixed();
-        let path = fixed.text("log.dirs").or_else(|| fixed.text("log.dir"));
+        let path = fixed
+            .text_of(broker_keys::LOG_DIRS)
+            .or_else(|| fixed.text_of(broker_keys::LOG_DIR));
         let message = format!(
             "the disk of broker {} is full{}, so its replicas cannot append records; add space, shorten retention, or delete \
              records or topics",

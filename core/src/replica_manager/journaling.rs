@@ -3,7 +3,7 @@
 use rand_chacha::rand_core::Rng;
 
 use super::{Env, ReplicaManager};
-use crate::{controller::Capability, logdir::JournalConfig};
+use crate::{config::broker_keys, controller::Capability, logdir::JournalConfig};
 
 /// A smaller ring is rounded up to this.
 const BYTES_MIN: usize = 16 << 10;
@@ -11,11 +11,11 @@ const BYTES_MIN: usize = 16 << 10;
 impl ReplicaManager {
     pub(super) fn enable_journal(&mut self, env: &mut Env<'_>) {
         let cluster = env.cluster();
-        let size = |name| {
-            let value = cluster.layers().broker_number(name).unwrap_or(0);
+        let size = |setting| {
+            let value = cluster.layers().get(setting).unwrap_or(0);
             usize::try_from(value).unwrap_or(0)
         };
-        let bytes = size("seedlog.journal.bytes");
+        let bytes = size(broker_keys::SEEDLOG_JOURNAL_BYTES);
         if bytes == 0 || !cluster.image().supports(Capability::Journal) {
             return;
         }
@@ -24,8 +24,8 @@ impl ReplicaManager {
             .enable_journal(|| JournalConfig {
                 root: self.logs.root().clone(),
                 bytes: bytes.max(BYTES_MIN),
-                logs_max: size("seedlog.journal.max.partitions"),
-                append_bytes_max: size("seedlog.journal.append.max.bytes"),
+                logs_max: size(broker_keys::SEEDLOG_JOURNAL_MAX_PARTITIONS),
+                append_bytes_max: size(broker_keys::SEEDLOG_JOURNAL_APPEND_MAX_BYTES),
                 salt: env.rng.next_u64(),
                 planted: env.io.planted,
             });

@@ -34,7 +34,7 @@ use crate::{
     batch::Batch,
     boundary::Effect,
     cluster::Cluster,
-    config::MemoryBudget,
+    config::{MemoryBudget, broker_keys, topic_keys},
     controller::records::Record,
     deadline::earliest,
     event::Event,
@@ -82,8 +82,9 @@ impl<'a> Env<'a> {
         // A cluster-wide default outranks the static ones, so their absence does not matter.
         let has_own_limit = || {
             is_uploaded
-                || configs().contains_key("retention.ms")
-                || (self.cluster().layers().cluster_default()).contains_key("log.retention.ms")
+                || configs().contains_key(topic_keys::RETENTION_MS.name())
+                || (self.cluster().layers().cluster_default())
+                    .contains_key(broker_keys::LOG_RETENTION_MS.name())
         };
         self.cluster().expiry_time(self.io.now, has_own_limit)
     }

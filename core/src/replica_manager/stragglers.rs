@@ -5,13 +5,17 @@ use std::time::Duration;
 use super::{Env, ReplicaManager};
 use crate::{
     cluster::lists_throttled_replicas,
+    config::broker_keys,
     protocol::health::{Condition, ConditionKind},
     replication::{STALL_TIMEOUT, SlotId},
 };
 
 impl ReplicaManager {
     pub(super) fn configure_stragglers(&mut self, env: &Env<'_>) {
-        let millis = env.cluster().layers().broker_number(STALL_TIMEOUT);
+        let millis = env
+            .cluster()
+            .layers()
+            .get(broker_keys::SEEDLOG_REPLICA_STALL_TIMEOUT_MS);
         let timeout = Duration::from_millis(millis.unwrap_or(0).unsigned_abs());
         (self.partitions.stragglers()).configure(timeout, env.io.now.instant, env.io.planted);
     }

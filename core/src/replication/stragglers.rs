@@ -14,13 +14,14 @@ use std::time::Duration;
 
 use super::SlotId;
 use crate::{
+    config::broker_keys,
     ids::{NodeId, Offset},
     planted::{Planted, PlantedSet},
     sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
-pub(crate) const STALL_TIMEOUT: &str = "seedlog.replica.stall.timeout.ms";
+pub(crate) const STALL_TIMEOUT: &str = broker_keys::SEEDLOG_REPLICA_STALL_TIMEOUT_MS.name();
 
 /// A timeout is counted in reviews, so that a pause of the leader itself counts as one.
 const REVIEWS_PER_TIMEOUT: u32 = 5;

@@ -8,7 +8,7 @@ pub(super) use seedlog_wire::security::bearer::parse;
 
 use super::{Mechanism, protocol::mechanism_setting};
 use crate::{
-    config::OverrideMap,
+    config::{OverrideMap, broker_keys},
     sorted::SortedMap,
     time::{Instant, Now},
 };
@@ -82,22 +82,24 @@ pub(crate) struct TokenPolicy {
 impl TokenPolicy {
     pub(super) fn read(properties: &OverrideMap, listener: &str) -> Result<Self, String> {
         let get = |name: &str| bearer_setting(properties, listener, name);
-        if get("sasl.oauthbearer.jwks.endpoint.url").is_none() {
+        if get(broker_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name()).is_none() {
             return Err(format!(
                 "listener {listener}: OAUTHBEARER needs sasl.oauthbearer.jwks.endpoint.url; unsigned tokens are not supported"
             ));
         }
-        let audiences = get("sasl.oauthbearer.expected.audience").unwrap_or_default();
+        let audiences =
+            get(broker_keys::SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name()).unwrap_or_default();
         let audiences = audiences.split(',').map(str::trim);
-        let skew = get("sasl.oauthbearer.clock.skew.seconds").and_then(|it| it.parse().ok());
+        let skew = get(broker_keys::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS.name())
+            .and_then(|it| it.parse().ok());
         Ok(Self {
-            issuer: get("sasl.oauthbearer.expected.issuer").map(str::to_owned),
+            issuer: get(broker_keys::SASL_OAUTHBEARER_EXPECTED_ISSUER.name()).map(str::to_owned),
             audiences: audiences
                 .filter(|it| !it.is_empty())
                 .map(str::to_owned)
                 .collect(),
             skew_ms: i64::from(skew.unwrap_or(30_i32)) * 1_000,
-            subject_claim: get("sasl.oauthbearer.sub.claim.name")
+            subject_claim: get(broker_keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME.name())
                 .unwrap_or("sub")
                 .to_owned(),
             keys: None,

@@ -5,9 +5,12 @@ use super::{
     messages::{decode, encode},
     scram::nonce,
 };
-use crate::{config::OverrideMap, sorted::SortedMap};
+use crate::{
+    config::{OverrideMap, broker_keys},
+    sorted::SortedMap,
+};
 
-pub(super) const PROPERTY: &str = "seedlog.scram.initial.users";
+pub(super) const PROPERTY: &str = broker_keys::SEEDLOG_SCRAM_INITIAL_USERS.name();
 
 const FORM: &str = "expected comma-separated entries such as SCRAM-SHA-256=[name=admin,password=SECRET]; quote a value that \
     contains a comma or bracket; optional fields are iterations (4096 to 16384), salt, and saltedpassword with salt (base64)";

@@ -12,7 +12,10 @@ use super::{
     unsupported,
 };
 use crate::{
-    boundary::BrokerConfig, config::OverrideMap, protocol::FrameLimits, sorted::SortedMap,
+    boundary::BrokerConfig,
+    config::{OverrideMap, broker_keys},
+    protocol::FrameLimits,
+    sorted::SortedMap,
 };
 
 /// Kafka's default mechanism, which is not supported.
@@ -85,7 +88,7 @@ impl SecuritySettings {
             settings.broker_login = match settings.login(
                 config,
                 config.inter_broker_listener(),
-                "sasl.mechanism.inter.broker.protocol",
+                broker_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL.name(),
             ) {
                 // No other broker can join this node.
                 Err(_) if config.is_alone() && !has_controller_listener => None,
@@ -93,8 +96,11 @@ impl SecuritySettings {
             };
         }
         let controller = config.dialled_controller_listener();
-        settings.controller_login =
-            settings.login(config, controller, "sasl.mechanism.controller.protocol")?;
+        settings.controller_login = settings.login(
+            config,
+            controller,
+            broker_keys::SASL_MECHANISM_CONTROLLER_PROTOCOL.name(),
+        )?;
         if let Some(Login {
             mechanism: Mechanism::Scram(scram),
             user,
@@ -142,7 +148,8 @@ impl SecuritySettings {
                 "{property}: {name} is not in sasl.enabled.mechanisms of listener {listener}"
             ));
         }
-        let property = mechanism_property(listener, mechanism, "sasl.jaas.config");
+        let property =
+            mechanism_property(listener, mechanism, broker_keys::SASL_JAAS_CONFIG.name());
         let Some(jaas) = properties.get(&property) else {
             return Err(format!(
                 "{property} is missing: it holds the username and password for connections to other nodes"
@@ -173,24 +180,30 @@ impl ListenerSecurity {
         let setting = |name: &str| listener_setting(properties, listener, name);
         // The values are checked numbers; a negative one means none.
         let millis = |text: &str| text.trim().parse().unwrap_or(0);
-        security.token_bytes_max = setting("sasl.server.max.receive.size")
+        security.token_bytes_max = setting(broker_keys::SASL_SERVER_MAX_RECEIVE_SIZE.name())
             .and_then(|it| it.trim().parse().ok())
             .unwrap_or_else(|| FrameLimits::default().unauthenticated_max);
         security.failure_delay_ms =
-            setting("connection.failed.authentication.delay.ms").map_or(100, millis);
-        for name in setting("sasl.enabled.mechanisms")
+            setting(broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS.name())
+                .map_or(100, millis);
+        for name in setting(broker_keys::SASL_ENABLED_MECHANISMS.name())
             .unwrap_or(DEFAULT_MECHANISM)
             .split(',')
         {
             let mechanism = Mechanism::parse(name.trim()).map_err(|error| {
                 format!("sasl.enabled.mechanisms of listener {listener}: {error}")
             })?;
-            let lifetime =
-                mechanism_setting(properties, listener, mechanism, "connections.max.reauth.ms");
+            let lifetime = mechanism_setting(
+                properties,
+                listener,
+                mechanism,
+                broker_keys::CONNECTIONS_MAX_REAUTH_MS.name(),
+            );
             security
                 .mechanisms
                 .insert(mechanism, lifetime.map_or(0, millis));
-            let property = mechanism_property(listener, mechanism, "sasl.jaas.config");
+            let property =
+                mechanism_property(listener, mechanism, broker_keys::SASL_JAAS_CONFIG.name());
             let jaas = properties
                 .get(&property)
                 .map(|text| Jaas::parse(text))

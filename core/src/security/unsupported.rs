@@ -3,7 +3,7 @@
 use super::{SecurityProtocol, protocol::protocol_map};
 use crate::{
     boundary::BrokerConfig,
-    config::{SecurityName, broker_key},
+    config::{SecurityName, broker_key, broker_keys},
 };
 
 const UNKNOWN: &str = "unknown security setting; correct or remove it";
@@ -67,7 +67,7 @@ fn problem(name: &SecurityName<'_>, value: &str) -> Option<String> {
     let Some(key) = broker_key(name.base) else {
         return Some(UNKNOWN.to_owned());
     };
-    if name.base == "sasl.jaas.config" && name.mechanism.is_none() {
+    if name.base == broker_keys::SASL_JAAS_CONFIG.name() && name.mechanism.is_none() {
         return Some(
             "a broker needs the prefix listener.name.LISTENER.MECHANISM., in lower case".to_owned(),
         );

@@ -1,12 +1,15 @@
 //! The configs that a partition's leader applies to a share group.
 
-use crate::config::{
-    Layers, OverrideMap,
-    group_keys::{
-        DEAD_LETTER_TOPIC, GroupSetting, ISOLATION_LEVEL, OFFSET_RESET, OffsetReset, RENEW_ENABLE,
+use crate::{
+    config::{
+        Layers, OverrideMap, group_keys,
+        group_keys::{
+            DEAD_LETTER_TOPIC, GroupSetting, ISOLATION_LEVEL, OFFSET_RESET, OffsetReset,
+            RENEW_ENABLE,
+        },
     },
+    time::Instant,
 };
-use crate::time::Instant;
 
 /// The broker's defaults and bounds, which never change while it runs.
 #[derive(Debug)]
@@ -31,9 +34,9 @@ pub(crate) struct ShareSettings {
 impl ShareDefaults {
     pub(crate) fn new(layers: &Layers<'_>) -> Self {
         Self {
-            lock_duration: GroupSetting::new(layers, "share.record.lock.duration.ms"),
-            delivery_limit: GroupSetting::new(layers, "share.delivery.count.limit"),
-            max_locks: GroupSetting::new(layers, "share.partition.max.record.locks"),
+            lock_duration: GroupSetting::new(layers, group_keys::SHARE_RECORD_LOCK_DURATION_MS),
+            delivery_limit: GroupSetting::new(layers, group_keys::SHARE_DELIVERY_COUNT_LIMIT),
+            max_locks: GroupSetting::new(layers, group_keys::SHARE_PARTITION_MAX_RECORD_LOCKS),
         }
     }
 

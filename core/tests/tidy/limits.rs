@@ -109,6 +109,15 @@ pub(crate) const RELEASED_BOUNDARY: &[(&str, &str)] = &[
     ("next_entry", "next_item"),
 ];
 
+/// The released lookups of a config, when they are given a literal name.
+pub(crate) const LOOKUPS_BY_NAME: &[&str] = &[
+    "broker_number(\"",
+    "broker_value(\"",
+    "topic_default(\"",
+    "fixed.text(\"",
+    "settings.text(\"",
+];
+
 /// The top-level entries of the workspace, apart from dot files.
 pub(crate) const TOP_LEVEL: &[&str] = &[
     "CHANGELOG.md",

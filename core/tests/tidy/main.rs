@@ -237,6 +237,28 @@ fn only_the_wrappers_use_the_released_boundary() {
 }
 
 #[test]
+fn settings_are_read_by_their_handles() {
+    let mut faults = Faults::default();
+    let is_broker =
+        |name: &str| name.starts_with("core/src/") || name.starts_with("node/server/src/");
+    for source in rust_sources().filter(|it| is_broker(&it.name) && !it.name.contains("tests")) {
+        for (number, line) in source.code().take_while(|(_, line)| *line != "mod tests {") {
+            if limits::LOOKUPS_BY_NAME
+                .iter()
+                .any(|lookup| line.contains(lookup))
+            {
+                faults.add(
+                    &source.name,
+                    number,
+                    "a misspelt name would compile: use the handle of its row",
+                );
+            }
+        }
+    }
+    faults.none();
+}
+
+#[test]
 fn core_calls_planted_bugs_by_name() {
     let mut faults = Faults::default();
     for source in rust_sources().filter(|it| it.core_path().is_some_and(|it| !it.contains("tests")))

@@ -4,6 +4,7 @@ use super::plan::KRAFT_VERSION;
 use crate::{
     boundary::BrokerConfig,
     cluster::{Cluster, ClusterEvent, Purpose},
+    config::broker_keys,
     controller::{AnyRequest, Capability, VoterRequest},
     event::Event,
     protocol::{
@@ -36,7 +37,9 @@ pub(in crate::cluster) struct Joining {
 
 impl Joining {
     pub(in crate::cluster) fn new(config: &BrokerConfig) -> Self {
-        let auto_join = config.properties.get("controller.quorum.auto.join.enable");
+        let auto_join = config
+            .properties
+            .get(broker_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE.name());
         Self {
             is_controller: config
                 .listeners

@@ -12,17 +12,20 @@ mod network;
 mod remote;
 mod security;
 
+pub use self::{
+    access::*, cluster::*, coordinators::*, links::*, log::*, network::*, remote::*, security::*,
+};
 use super::key::ConfigKey;
 
 const AREAS: [&[ConfigKey]; 8] = [
-    access::KEYS,
-    cluster::KEYS,
-    coordinators::KEYS,
-    links::KEYS,
-    log::KEYS,
-    network::KEYS,
-    remote::KEYS,
-    security::KEYS,
+    ACCESS_KEYS,
+    CLUSTER_KEYS,
+    COORDINATORS_KEYS,
+    LINKS_KEYS,
+    LOG_KEYS,
+    NETWORK_KEYS,
+    REMOTE_KEYS,
+    SECURITY_KEYS,
 ];
 
 /// Sorted by name, because startup does thousands of lookups.

@@ -3,13 +3,15 @@
 use std::sync::LazyLock;
 
 use super::{
-    OverrideMap,
-    broker_keys::{broker_key, broker_keys},
-    key::{ConfigKey, topic_key, topic_keys},
-    kind::ConfigError,
+    OverrideMap, broker_keys,
+    broker_keys::broker_key,
+    key::{ConfigKey, topic_key},
+    kind::{ConfigError, ConfigValue},
     log_config::LogConfig,
+    setting::{BrokerSetting, Value},
     static_config::StaticConfig,
     synonyms::{broker_config_group, topic_synonyms},
+    topic_keys,
 };
 use crate::sorted::SortedSet;
 
@@ -66,19 +68,19 @@ pub struct SynonymValue {
 static LOG_DEFAULTS: LazyLock<(SortedSet<&'static str>, LogConfig)> = LazyLock::new(|| {
     let synonyms = topic_keys()
         .iter()
-        .flat_map(|key| topic_synonyms(key.name()))
+        .flat_map(|key| key.synonyms())
         .flat_map(|(name, _)| {
             let others = broker_config_group_or_sides(name).iter().copied();
             others.chain([*name])
         })
-        .filter(|name| *name != SET_AT_BOOTSTRAP);
+        .filter(|name| *name != SET_AT_BOOTSTRAP.name());
     let (fixed, none) = (StaticConfig::default(), OverrideMap::new());
     let config = Layers::new(&fixed, &none, &none).read_log_defaults();
     (synonyms.collect(), config)
 });
 
 /// The only log config that every cluster sets at bootstrap; its broker config has the same name.
-const SET_AT_BOOTSTRAP: &str = "min.insync.replicas";
+const SET_AT_BOOTSTRAP: &ConfigKey = topic_keys::MIN_INSYNC_REPLICAS.key();
 
 /// The broker-level layers of one broker.
 #[derive(Clone, Copy, Debug)]
@@ -163,7 +165,7 @@ impl<'layers> Layers<'layers> {
     }
 
     /// Returns the value that applies: the one that the brokers have agreed on, or this broker's.
-    pub(super) fn applied_text(&self, name: &str) -> Option<String> {
+    fn applied_text(&self, name: &str) -> Option<String> {
         let agreed = self.fixed.agreed().get(name).cloned();
         agreed.or_else(|| self.broker_value(name).text)
     }
@@ -171,11 +173,22 @@ impl<'layers> Layers<'layers> {
     /// Returns the value of broker config `name` that applies, if it is an integer.
     #[must_use]
     pub fn broker_number(&self, name: &str) -> Option<i64> {
-        let agreed = self.fixed.agreed().get(name).map(String::as_str);
         broker_key(name)?
-            .parse(agreed.or_else(|| self.raw_broker_value(name).0)?)
+            .parse(self.raw_applied_text(name)?)
             .ok()?
             .as_long()
+    }
+
+    /// Returns the value that applies; `None` if it is null, or if another release has stored an invalid one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn get<T: Value>(&self, setting: BrokerSetting<T>) -> Option<T> {
+        setting.parse(self.raw_applied_text(setting.name())?)
+    }
+
+    fn raw_applied_text(&self, name: &str) -> Option<&'layers str> {
+        let agreed = self.fixed.agreed().get(name).map(String::as_str);
+        agreed.or_else(|| self.raw_broker_value(name).0)
     }
 
     /// Returns the names that `DescribeConfigs` lists for this broker: defined configs, and unknown ones that are set.
@@ -277,16 +290,16 @@ impl<'layers> Layers<'layers> {
     /// Returns the value that a topic config has where the topic itself sets none, in Kafka's plain form.
     #[must_use]
     pub fn topic_default_plain(&self, key: &ConfigKey) -> Option<String> {
-        let text = topic_synonyms(key.name())
-            .iter()
-            .find_map(|(broker_name, conversion)| {
-                conversion.convert(&self.applied_text(broker_name)?)
-            });
-        match (key.name(), text) {
-            // Any negative retention of the broker means "no limit".
-            ("retention.ms", Some(text)) if text.starts_with('-') => Some("-1".to_owned()),
-            (_, text) => text.or_else(|| key.default_text().map(str::to_owned)),
+        let text = key.synonyms().iter().find_map(|(broker_name, conversion)| {
+            conversion.convert(&self.applied_text(broker_name)?)
+        });
+        // Any negative retention of the broker means "no limit".
+        if key.name() == topic_keys::RETENTION_MS.name()
+            && text.as_ref().is_some_and(|it| it.starts_with('-'))
+        {
+            return Some("-1".to_owned());
         }
+        text.or_else(|| key.default_text().map(str::to_owned))
     }
 
     /// Returns the log config of a topic without overrides.
@@ -297,26 +310,21 @@ impl<'layers> Layers<'layers> {
             return self.read_log_defaults();
         }
         let mut config = config.clone();
-        if let Some(key) = topic_key(SET_AT_BOOTSTRAP) {
-            self.read_log_default(&mut config, key);
-        }
+        config.apply(self.log_default(SET_AT_BOOTSTRAP).as_slice());
         config
     }
 
     fn read_log_defaults(&self) -> LogConfig {
+        let values = topic_keys().iter().filter_map(|key| self.log_default(key));
         let mut config = LogConfig::default();
-        for key in topic_keys() {
-            self.read_log_default(&mut config, key);
-        }
+        config.apply(&Vec::from_iter(values));
         config
     }
 
     /// Broker values were validated when they were set; if a later release rejects one, the default applies.
-    fn read_log_default(&self, config: &mut LogConfig, key: &ConfigKey) {
-        let text = self.topic_default_plain(key);
-        if let Some(value) = text.and_then(|text| key.kind().parse(key.name(), &text).ok()) {
-            config.set(key.name(), &value);
-        }
+    fn log_default(&self, key: &ConfigKey) -> Option<(&'static str, ConfigValue)> {
+        let text = self.topic_default_plain(key)?;
+        Some((key.name(), key.kind().parse(key.name(), &text).ok()?))
     }
 
     /// Returns the log config of a topic with `overrides`.
@@ -359,17 +367,17 @@ impl<'layers> Layers<'layers> {
 
 /// Returns the configs that hide `name` when set; `log.flush.interval.ms` also hides its own fallback.
 fn broker_config_group_or_sides(name: &str) -> &'static [&'static str] {
-    match name {
-        "log.flush.scheduler.interval.ms" => broker_config_group("log.flush.interval.ms"),
-        _ => broker_config_group(name),
+    if name == broker_keys::LOG_FLUSH_SCHEDULER_INTERVAL_MS.name() {
+        return broker_config_group(broker_keys::LOG_FLUSH_INTERVAL_MS.name());
     }
+    broker_config_group(name)
 }
 
 /// Configs that are not settings of `server.properties` and have no default to show.
 const DYNAMIC_ONLY: [&str; 3] = [
-    "follower.replication.throttled.rate",
-    "leader.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
+    broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE.name(),
+    broker_keys::LEADER_REPLICATION_THROTTLED_RATE.name(),
+    broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name(),
 ];
 
 #[cfg(test)]

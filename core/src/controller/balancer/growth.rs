@@ -1,7 +1,7 @@
 //! Grows the internal topics of a cluster that created them while it had too few brokers.
 
 use crate::{
-    config::Layers,
+    config::{Layers, topic_keys},
     controller::{
         decide::{INTERNAL_TOPICS, creatable, min_isr_setting},
         image::{MetadataImage, PartitionImage, ResourceKind, TopicImage},
@@ -12,7 +12,7 @@ use crate::{
     sorted::SortedMap,
 };
 
-const MIN_ISR: &str = "min.insync.replicas";
+const MIN_ISR: &str = topic_keys::MIN_INSYNC_REPLICAS.name();
 
 /// Returns the replicas that each internal topic should have on so many brokers.
 pub(super) fn wanted_factors(
@@ -100,7 +100,7 @@ fn raised_min_isr(
     short.peek()?;
     let has_grown =
         short.all(|(index, it)| it.target_replicas().len() >= factor && is_completed(index));
-    let wanted = layers.broker_number(min_isr_setting(name)?)?;
+    let wanted = layers.get(min_isr_setting(name)?)?;
     let current: i64 = image
         .topic_configs(name)
         .get(MIN_ISR)?

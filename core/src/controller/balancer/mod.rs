@@ -20,13 +20,11 @@ use super::{
 };
 use crate::{
     capacity::Capacity,
+    config::{broker_keys, topic_keys},
     ids::{NodeId, TopicIdPartition, TopicPartition},
     sorted::{SortedMap, SortedSet},
     time::Instant,
 };
-
-const AUTO_ENABLE: &str = "seedlog.balance.auto.enable";
-const MOVES_PER_BROKER: &str = "seedlog.balance.max.moves.per.broker";
 
 /// Metadata changes within this time share one step.
 const STEP_DELAY_MS: u64 = 100;
@@ -87,7 +85,7 @@ impl Balancer {
                 }
             }
             // A lower min ISR may complete a reassignment.
-            Record::Config(config) if config.name == "min.insync.replicas" => self
+            Record::Config(config) if config.name == topic_keys::MIN_INSYNC_REPLICAS.name() => self
                 .changed
                 .extend(image.reassignments().map(|(key, _)| key)),
             // An ISR member is fit again.
@@ -230,7 +228,7 @@ impl Balancer {
         };
         let slots = context
             .layers(image)
-            .broker_number(MOVES_PER_BROKER)
+            .get(broker_keys::SEEDLOG_BALANCE_MAX_MOVES_PER_BROKER)
             .unwrap_or(1);
         let mut incoming: SortedMap<NodeId, i64> = SortedMap::new();
         for (_, partition) in moves_in_progress(image).filter(|(_, it)| it.leader != NO_LEADER) {
@@ -329,10 +327,10 @@ fn is_active(image: &MetadataImage, broker: NodeId) -> bool {
 }
 
 fn is_automatic(image: &MetadataImage, context: &DecisionContext<'_>) -> bool {
-    match context.layers(image).broker_value(AUTO_ENABLE).text {
-        Some(text) => text == "true",
-        None => image.balancing().is_automatic,
-    }
+    let set = context
+        .layers(image)
+        .get(broker_keys::SEEDLOG_BALANCE_AUTO_ENABLE);
+    set.unwrap_or_else(|| image.balancing().is_automatic)
 }
 
 fn name(

@@ -284,7 +284,7 @@ fn check_topic(
     }
     if records
         .iter()
-        .any(|it| mirrors::MIRRORED_CONFIGS.contains(&it.name.as_str()))
+        .any(|it| mirrors::is_mirrored(it.name.as_str()))
     {
         mirrors::require_writable(image, name)?;
     }
@@ -297,15 +297,9 @@ pub(super) fn check_topic_features(
     name: &str,
     configs: &OverrideMap,
 ) -> Result<(), ApiError> {
-    const NEW: [&str; 4] = [
-        "errors.deadletterqueue.group.enable",
-        "max.decompressed.message.bytes",
-        "remote.copy.lag.bytes",
-        "remote.copy.lag.ms",
-    ];
-    if NEW.iter().any(|key| configs.contains_key(*key)) {
+    for gate in configs.keys().filter_map(|name| topic_key(name)?.gate()) {
         image
-            .require(Capability::NewTopicConfigs)
+            .pass_gate(gate)
             .map_err(|message| ApiError::new(ErrorCode::InvalidConfig, message))?;
     }
     super::remote_logs::check_configs(image, name, configs)

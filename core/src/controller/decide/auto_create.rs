@@ -6,15 +6,17 @@ use super::{
     Decision, DecisionContext, create_topics,
     topic_name::{invalid_topic_name, is_internal_topic},
 };
-use crate::config::Layers;
-use crate::controller::{
-    image::MetadataImage,
-    messages::{
-        CreatableTopic, CreatableTopicConfig, CreateTopicsRequestData, CreateTopicsResponseData,
-        ErrorCode, wire_string,
+use crate::{
+    config::{Layers, broker_keys, setting::BrokerSetting, topic_keys},
+    controller::{
+        image::MetadataImage,
+        messages::{
+            CreatableTopic, CreatableTopicConfig, CreateTopicsRequestData,
+            CreateTopicsResponseData, ErrorCode, wire_string,
+        },
     },
+    registry,
 };
-use crate::registry;
 
 /// The result for a requested topic that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,90 +70,106 @@ pub fn auto_create_topics(
 }
 
 /// Returns the broker config with the `min.insync.replicas` of an internal topic, if it has one.
-pub(crate) fn min_isr_setting(topic: &str) -> Option<&'static str> {
+pub(crate) fn min_isr_setting(topic: &str) -> Option<BrokerSetting<i64>> {
     match topic {
-        super::TRANSACTIONS_TOPIC => Some("transaction.state.log.min.isr"),
-        super::SHARE_STATE_TOPIC => Some("share.coordinator.state.topic.min.isr"),
+        super::TRANSACTIONS_TOPIC => Some(broker_keys::TRANSACTION_STATE_LOG_MIN_ISR),
+        super::SHARE_STATE_TOPIC => Some(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR),
         _ => None,
     }
 }
 
 /// Describes a topic that is created automatically.
 pub(crate) fn creatable(layers: &Layers<'_>, name: &str) -> CreatableTopic {
-    let number = |setting: &str| layers.broker_number(setting);
     if registry::owns(layers, name) {
         return schemas_topic(layers);
     }
-    let settings = match name {
-        _ if !is_internal_topic(name) => None,
-        "__consumer_offsets" => Some((
-            "offsets.topic.num.partitions",
-            "offsets.topic.replication.factor",
-            "offsets.topic.segment.bytes",
-        )),
-        "__transaction_state" => Some((
-            "transaction.state.log.num.partitions",
-            "transaction.state.log.replication.factor",
-            "transaction.state.log.segment.bytes",
-        )),
-        _ => Some((
-            "share.coordinator.state.topic.num.partitions",
-            "share.coordinator.state.topic.replication.factor",
-            "share.coordinator.state.topic.segment.bytes",
-        )),
-    };
+    if is_internal_topic(name) {
+        return internal_topic(layers, name);
+    }
+
     // As in Kafka, the controller's default applies unless this node has the setting.
-    let own = |setting: &str| layers.fixed().text(setting).and_then(|_| number(setting));
-    let mut topic = CreatableTopic {
-        name: wire_string(name),
-        num_partitions: own("num.partitions")
-            .and_then(|n| n.try_into().ok())
-            .unwrap_or(-1),
-        replication_factor: own("default.replication.factor")
-            .and_then(|n| n.try_into().ok())
-            .unwrap_or(-1),
-        ..CreatableTopic::default()
+    let own = |setting| {
+        layers
+            .fixed()
+            .text_of(setting)
+            .and_then(|_| layers.get(setting))
     };
-    if let Some((partitions, factor, segment_bytes)) = settings {
-        topic.num_partitions = number(partitions)
-            .and_then(|n| n.try_into().ok())
-            .unwrap_or(-1);
-        topic.replication_factor = number(factor).and_then(|n| n.try_into().ok()).unwrap_or(-1);
-        let segment_bytes = number(segment_bytes).map(|bytes| bytes.to_string());
-        let mut configs = vec![
-            ("cleanup.policy", Some("compact".to_owned())),
-            ("segment.bytes", segment_bytes),
-        ];
-        let min_isr = min_isr_setting(name)
-            .and_then(number)
-            .map(|count| count.to_string());
-        if name == super::TRANSACTIONS_TOPIC {
-            configs.extend([
-                ("compression.type", Some("uncompressed".to_owned())),
-                ("min.insync.replicas", min_isr),
-                ("unclean.leader.election.enable", Some("false".to_owned())),
-            ]);
-        } else {
-            configs.insert(1, ("compression.type", Some("producer".to_owned())));
-            configs.extend(min_isr.map(|count| ("min.insync.replicas", Some(count))));
-        }
-        for (config, value) in configs {
-            topic.configs.push(CreatableTopicConfig {
-                name: wire_string(config),
-                value: value.as_deref().map(wire_string),
-                ..CreatableTopicConfig::default()
-            });
+    CreatableTopic {
+        name: wire_string(name),
+        num_partitions: count_or_default(own(broker_keys::NUM_PARTITIONS)),
+        replication_factor: count_or_default(own(broker_keys::DEFAULT_REPLICATION_FACTOR)),
+        ..CreatableTopic::default()
+    }
+}
+
+/// In a request, -1 stands for the controller's default.
+fn count_or_default<T: TryFrom<i64> + From<i16>>(count: Option<i64>) -> T {
+    let count = count.and_then(|count| count.try_into().ok());
+    count.unwrap_or_else(|| T::from(-1))
+}
+
+fn internal_topic(layers: &Layers<'_>, name: &str) -> CreatableTopic {
+    let (partitions, factor, segment_bytes) = match name {
+        "__consumer_offsets" => (
+            broker_keys::OFFSETS_TOPIC_NUM_PARTITIONS,
+            broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR,
+            broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES,
+        ),
+        "__transaction_state" => (
+            broker_keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS,
+            broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+            broker_keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES,
+        ),
+        _ => (
+            broker_keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS,
+            broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR,
+            broker_keys::SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES,
+        ),
+    };
+    let text = |setting| layers.get(setting).map(|number: i64| number.to_string());
+    let segment_bytes = text(segment_bytes);
+    let min_isr = min_isr_setting(name).and_then(text);
+
+    let mut configs = Vec::new();
+    let mut set = |name: &str, value: Option<&str>| {
+        configs.push(CreatableTopicConfig {
+            name: wire_string(name),
+            value: value.map(wire_string),
+            ..CreatableTopicConfig::default()
+        });
+    };
+    set(topic_keys::CLEANUP_POLICY.name(), Some("compact"));
+    if name == super::TRANSACTIONS_TOPIC {
+        set(topic_keys::SEGMENT_BYTES.name(), segment_bytes.as_deref());
+        set(topic_keys::COMPRESSION_TYPE.name(), Some("uncompressed"));
+        set(topic_keys::MIN_INSYNC_REPLICAS.name(), min_isr.as_deref());
+        set(
+            topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name(),
+            Some("false"),
+        );
+    } else {
+        set(topic_keys::COMPRESSION_TYPE.name(), Some("producer"));
+        set(topic_keys::SEGMENT_BYTES.name(), segment_bytes.as_deref());
+        if min_isr.is_some() {
+            set(topic_keys::MIN_INSYNC_REPLICAS.name(), min_isr.as_deref());
         }
     }
-    topic
+
+    CreatableTopic {
+        name: wire_string(name),
+        num_partitions: count_or_default(layers.get(partitions)),
+        replication_factor: count_or_default(layers.get(factor)),
+        configs,
+        ..CreatableTopic::default()
+    }
 }
 
 /// Replicated like the offsets of groups. Small segments let compaction remove the barriers of reads.
 fn schemas_topic(layers: &Layers<'_>) -> CreatableTopic {
     let configs = [
-        ("cleanup.policy", "compact"),
-        ("segment.bytes", "8388608"),
-        ("unclean.leader.election.enable", "false"),
+        (topic_keys::CLEANUP_POLICY.name(), "compact"),
+        (topic_keys::SEGMENT_BYTES.name(), "8388608"),
+        (topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name(), "false"),
     ];
     let configs = configs.map(|(name, value)| CreatableTopicConfig {
         name: wire_string(name),

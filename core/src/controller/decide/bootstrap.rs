@@ -1,7 +1,7 @@
 //! The first records of a metadata log.
 
 use crate::{
-    config::Layers,
+    config::{Layers, broker_keys, topic_keys},
     controller::{
         features::{VoterFeatures, initial_level_max, initial_levels},
         image::{ConfigResource, MetadataImage},
@@ -27,7 +27,7 @@ pub fn bootstrap_records(image: &MetadataImage, context: &BootstrapContext<'_>) 
         return Vec::new();
     }
     let all_brokers = ConfigResource::all_brokers();
-    let min_isr = context.layers.broker_value("min.insync.replicas").text;
+    let min_isr = context.layers.get(broker_keys::MIN_INSYNC_REPLICAS);
     let mut records = initial_levels(&VoterFeatures::new(), initial_level_max(&context.layers));
     records.extend([
         ClusterIdV1 {
@@ -42,8 +42,8 @@ pub fn bootstrap_records(image: &MetadataImage, context: &BootstrapContext<'_>) 
         ConfigV1 {
             resource_type: all_brokers.kind.code(),
             resource_name: all_brokers.name,
-            name: "min.insync.replicas".to_owned(),
-            value: Some(min_isr.unwrap_or_else(|| "1".to_owned())),
+            name: topic_keys::MIN_INSYNC_REPLICAS.name().to_owned(),
+            value: Some(min_isr.unwrap_or(1).to_string()),
         }
         .into(),
     ]);

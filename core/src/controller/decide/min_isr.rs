@@ -5,6 +5,7 @@
 
 use super::ConfigTarget;
 use crate::{
+    config::topic_keys,
     controller::{
         image::MetadataImage,
         records::{PartitionChangeV1, Record},
@@ -13,7 +14,7 @@ use crate::{
     sorted::{SortedMap, SortedSet},
 };
 
-pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+pub(super) const MIN_INSYNC_REPLICAS: &str = topic_keys::MIN_INSYNC_REPLICAS.name();
 
 /// Returns the records that clear the ELR of each partition that can commit once `changes` apply.
 pub(super) fn clear_outdated_elr(image: &MetadataImage, changes: &[Record]) -> Vec<Record> {

@@ -11,7 +11,7 @@ use super::{
     is_internal_topic, links::invalid,
 };
 use crate::{
-    config::validate_topic_overrides,
+    config::{ConfigKey, topic_key, validate_topic_overrides},
     controller::{
         image::{MetadataImage, NO_LEADER, ResourceKind},
         records::{
@@ -29,26 +29,10 @@ use crate::{
     registry,
 };
 
-/// The topic configs that follow the source. Each is validated together with those before it.
-pub(crate) const MIRRORED_CONFIGS: [&str; 17] = [
-    "cleanup.policy",
-    "compression.gzip.level",
-    "compression.type",
-    "compression.zstd.level",
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
-    "message.timestamp.type",
-    "min.cleanable.dirty.ratio",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
-    "segment.bytes",
-    "segment.jitter.ms",
-    "segment.ms",
-];
+/// Returns whether a topic config follows the source.
+pub(crate) fn is_mirrored(name: &str) -> bool {
+    topic_key(name).is_some_and(ConfigKey::is_mirrored)
+}
 
 /// A mirror's leader epochs start this far above the source's, so that no client brings a higher one.
 const EPOCH_GAP: i32 = 1 << 22;
@@ -202,7 +186,7 @@ pub(crate) fn sync_topic(
     link: &LinkV1,
     source: &SourceTopic,
 ) -> Result<Vec<Record>, ApiError> {
-    let is_foreign = |name: &String| !MIRRORED_CONFIGS.contains(&name.as_str());
+    let is_foreign = |name: &String| !is_mirrored(name);
     if is_internal_topic(&source.name)
         || source.configs.keys().any(is_foreign)
         || source.epochs.iter().any(|it| it.0 > SOURCE_EPOCH_MAX)

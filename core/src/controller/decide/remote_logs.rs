@@ -8,6 +8,7 @@ use crate::{
         OverrideMap,
         skips::{self, SKIP},
         tiering::is_set,
+        topic_keys,
     },
     controller::{
         Capability,
@@ -23,7 +24,7 @@ use crate::{
     sorted::SortedSet,
 };
 
-const ENABLE: &str = "remote.storage.enable";
+const ENABLE: &str = topic_keys::REMOTE_STORAGE_ENABLE.name();
 const SEQUENCE_MAX: u64 = u64::MAX - 2;
 
 pub(crate) fn commit_request(
@@ -96,7 +97,7 @@ fn is_valid(image: &MetadataImage, leader: (NodeId, Epoch), change: &RemoteLogV1
         (Some(0), None) => known.is_none() || change.start > manifest.start(),
         (Some(0), Some(segment)) => {
             is_set(configs, ENABLE)
-                && !is_set(configs, "remote.log.copy.disable")
+                && !is_set(configs, topic_keys::REMOTE_LOG_COPY_DISABLE.name())
                 && manifest.accepts(segment)
                 && u32::try_from(segment.bytes).is_ok()
         }
@@ -146,7 +147,7 @@ pub(super) fn check_configs(
     match (is_set(image.topic_configs(topic), ENABLE), is_set(configs, ENABLE)) {
         (_, true) if is_internal_topic(topic) => Err("An internal topic cannot use tiered storage.".to_owned()),
         (_, true) => image.require(Capability::TieredStorage),
-        (true, false) if !is_set(configs, "remote.log.delete.on.disable") => Err(
+        (true, false) if !is_set(configs, topic_keys::REMOTE_LOG_DELETE_ON_DISABLE.name()) => Err(
             "It is invalid to disable remote storage without deleting remote data. Set remote.log.copy.disable=true to stop the \
              uploads, or remote.log.delete.on.disable=true to delete the remote records.".to_owned()),
         (_, false) => Ok(()),

@@ -2,7 +2,7 @@
 
 use super::ApiError;
 use crate::{
-    config::{SecurityName, StaticConfig, is_dynamic_store_setting},
+    config::{SecurityName, StaticConfig, broker_keys, is_dynamic_store_setting},
     controller::{image::MetadataImage, records::ConfigV1},
     ids::NodeId,
     protocol::ErrorCode,
@@ -22,7 +22,9 @@ impl SecuredListeners {
         let registered = brokers
             .flat_map(|it| it.endpoints.iter())
             .map(|it| (it.name.as_str(), it.security_protocol));
-        let names = fixed.text("controller.listener.names").unwrap_or_default();
+        let names = fixed
+            .text_of(broker_keys::CONTROLLER_LISTENER_NAMES)
+            .unwrap_or_default();
         let controllers = names.split(',').map(str::trim).map(|name| {
             (
                 name,

@@ -3,10 +3,10 @@
 //! Below feature level 6 nothing is published. Older releases store these entries and ignore them.
 
 use super::MetadataImage;
-use crate::ids::NodeId;
+use crate::{config::broker_keys, ids::NodeId};
 
 /// The setting that says that the log directory's file system ignores case.
-pub(crate) const IGNORES_CASE: &str = "seedlog.log.dir.ignores.case";
+pub(crate) const IGNORES_CASE: &str = broker_keys::SEEDLOG_LOG_DIR_IGNORES_CASE.name();
 /// Present while the broker cannot store fetched records for lack of space.
 pub(crate) const FOLLOWER_DISK_FULL: &str = "seedlog.follower.disk.full";
 /// The controller adds this one: the highest cluster-wide `min.insync.replicas` so far, if it is above 1.

@@ -48,7 +48,7 @@ use super::{
     request::{ControllerOutput, ControllerReply, ControllerRequest, Ticket},
 };
 use crate::{
-    config::{BrokerSettings, StaticConfig},
+    config::{BrokerSettings, StaticConfig, topic_keys},
     ids::{Epoch, NodeId, Offset},
     planted::{Planted, PlantedSet},
     protocol::ResponseBody,
@@ -56,7 +56,7 @@ use crate::{
 };
 
 /// The topic config whose change may let partitions have a leader again.
-const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
+const UNCLEAN_LEADER_ELECTION: &str = topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name();
 
 /// The controller of one node.
 #[derive(Debug)]

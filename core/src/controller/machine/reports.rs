@@ -2,7 +2,7 @@
 
 use super::Controller;
 use crate::{
-    config::OverrideMap,
+    config::{OverrideMap, broker_keys},
     controller::{
         Capability,
         image::published::{HIGHEST_MIN_ISR, highest_min_isr},
@@ -58,7 +58,7 @@ impl Controller {
         };
         let mut published = report.defaults.clone();
         let min_isr =
-            (image.layers(&self.fixed, self.node_id)).broker_number("min.insync.replicas");
+            (image.layers(&self.fixed, self.node_id)).get(broker_keys::MIN_INSYNC_REPLICAS);
         let highest = highest_min_isr(image, min_isr.unwrap_or(1));
         if highest > 1 {
             published.insert(HIGHEST_MIN_ISR.to_owned(), highest.to_string());

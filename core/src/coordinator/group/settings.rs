@@ -5,9 +5,9 @@ use std::{ops::RangeInclusive, time::Duration};
 use super::{consumer::Assignor, responses::Rejection};
 use crate::{
     batch::{Compression, CompressionType},
-    config::{Layers, group_keys::GroupSetting},
+    config::{Layers, broker_keys, group_keys, group_keys::GroupSetting},
     controller::{Capability, image::MetadataImage},
-    coordinator::{GROUP_STATE_LIMIT, state_limit},
+    coordinator::state_limit,
     protocol::ErrorCode,
 };
 
@@ -36,53 +36,57 @@ pub(super) struct MigrationPolicy {
 }
 
 pub(in crate::coordinator) fn compression(layers: &Layers<'_>) -> Compression {
-    let id = layers.broker_number("offsets.topic.compression.codec");
+    let id = layers.get(broker_keys::OFFSETS_TOPIC_COMPRESSION_CODEC);
     let codec = id.and_then(|id| CompressionType::from_id(id.try_into().ok()?));
     Compression::of(codec.expect("the setting is a codec id with a default"))
 }
 
 impl Settings {
     pub(super) fn read(layers: Layers<'_>) -> Self {
-        let long = |name: &str| layers.broker_number(name).unwrap_or(0);
-        let int = |name: &str| i32::try_from(long(name)).unwrap_or(i32::MAX);
-        let size = |name: &str| usize::try_from(long(name)).unwrap_or(0);
-        let text = |name: &str| layers.broker_value(name).text.unwrap_or_default();
-        let protocol = |kind: &str| {
-            let per_group = |name: &str| GroupSetting::new(&layers, &format!("{kind}.{name}"));
-            ProtocolSettings {
-                max_size: size(&format!("group.{kind}.max.size")),
-                session_timeout: per_group("session.timeout.ms"),
-                heartbeat_interval: per_group("heartbeat.interval.ms"),
-                assignment_interval: per_group("assignment.interval.ms"),
-            }
-        };
-        let names = text("group.consumer.assignors");
+        let long = |setting| layers.get(setting).unwrap_or(0);
+        let int = |setting| i32::try_from(long(setting)).unwrap_or(i32::MAX);
+        let size = |setting| usize::try_from(long(setting)).unwrap_or(0);
+        let text = |setting| layers.get::<String>(setting).unwrap_or_default();
+        let per_group = |setting| GroupSetting::new(&layers, setting);
+
+        let names = text(broker_keys::GROUP_CONSUMER_ASSIGNORS);
         let mut assignors: Vec<Assignor> =
             names.split(',').filter_map(Assignor::configured).collect();
         if assignors.is_empty() {
             assignors.push(Assignor::Uniform);
         }
-        let policy = text("group.consumer.migration.policy").to_ascii_lowercase();
+        let policy = text(broker_keys::GROUP_CONSUMER_MIGRATION_POLICY).to_ascii_lowercase();
         Self {
-            classic_session_timeout_ms: int("group.min.session.timeout.ms")
-                ..=int("group.max.session.timeout.ms"),
-            classic_max_size: size("group.max.size"),
-            initial_rebalance_delay_ms: int("group.initial.rebalance.delay.ms"),
-            consumer_protocol: text("group.coordinator.rebalance.protocols").contains("consumer"),
-            consumer: protocol("consumer"),
-            share: protocol("share"),
+            classic_session_timeout_ms: int(broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS)
+                ..=int(broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS),
+            classic_max_size: size(broker_keys::GROUP_MAX_SIZE),
+            initial_rebalance_delay_ms: int(broker_keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
+            consumer_protocol: text(broker_keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS)
+                .contains("consumer"),
+            consumer: ProtocolSettings {
+                max_size: size(broker_keys::GROUP_CONSUMER_MAX_SIZE),
+                session_timeout: per_group(group_keys::CONSUMER_SESSION_TIMEOUT_MS),
+                heartbeat_interval: per_group(group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS),
+                assignment_interval: per_group(group_keys::CONSUMER_ASSIGNMENT_INTERVAL_MS),
+            },
+            share: ProtocolSettings {
+                max_size: size(broker_keys::GROUP_SHARE_MAX_SIZE),
+                session_timeout: per_group(group_keys::SHARE_SESSION_TIMEOUT_MS),
+                heartbeat_interval: per_group(group_keys::SHARE_HEARTBEAT_INTERVAL_MS),
+                assignment_interval: per_group(group_keys::SHARE_ASSIGNMENT_INTERVAL_MS),
+            },
             assignors,
             migration: MigrationPolicy {
                 upgrade: matches!(policy.as_str(), "bidirectional" | "upgrade"),
                 downgrade: matches!(policy.as_str(), "bidirectional" | "downgrade"),
             },
-            max_offset_metadata: size("offset.metadata.max.bytes"),
+            max_offset_metadata: size(broker_keys::OFFSET_METADATA_MAX_BYTES),
             retention_check_interval: Duration::from_millis(
-                long("offsets.retention.check.interval.ms")
+                long(broker_keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS)
                     .unsigned_abs()
                     .max(1),
             ),
-            max_state_bytes: state_limit(&layers, GROUP_STATE_LIMIT),
+            max_state_bytes: state_limit(&layers, broker_keys::SEEDLOG_GROUP_STATE_MAX_BYTES),
             compression: compression(&layers),
         }
     }

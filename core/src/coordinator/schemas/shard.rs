@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, convert::Infallible};
 
 use crate::{
-    config::Layers,
+    config::{Layers, broker_keys},
     controller::image::{Change, MetadataImage},
     coordinator::{
         fan_out::Route,
@@ -113,7 +113,10 @@ impl RegistryShard {
             other => matches!(other, Command::Register(_)),
         };
         let (records, reply) = decide(&self.store, command, self.planted)?;
-        let limit = state_limit(&context.layers, STATE_LIMIT);
+        let limit = state_limit(
+            &context.layers,
+            broker_keys::SEEDLOG_SCHEMA_REGISTRY_STATE_MAX_BYTES,
+        );
         if grows && !records.is_empty() && self.store.bytes() >= limit {
             return Err(
                 Code::Store.because(format!("The registry has reached {STATE_LIMIT}={limit}."))

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     batch::Compression,
-    config::Layers,
+    config::{Layers, broker_keys},
     controller::{
         Capability,
         decide::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
@@ -84,9 +84,9 @@ pub(crate) struct ShareCoordinator {
 
 impl ShareCoordinator {
     pub(crate) fn new(layers: &Layers<'_>) -> Self {
-        let number = |name: &str| {
+        let number = |setting| {
             let value = layers
-                .broker_number(name)
+                .get(setting)
                 .and_then(|value| u32::try_from(value).ok());
             value.expect("the setting is a positive int with a default")
         };
@@ -94,8 +94,8 @@ impl ShareCoordinator {
             topic: SHARE_STATE_TOPIC,
             origin: Origin::ShareCoordinator,
             capability: Capability::ShareGroups,
-            commit_timeout_ms: number("share.coordinator.write.timeout.ms").into(),
-            load_buffer_bytes: number("share.coordinator.load.buffer.size"),
+            commit_timeout_ms: number(broker_keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS).into(),
+            load_buffer_bytes: number(broker_keys::SHARE_COORDINATOR_LOAD_BUFFER_SIZE),
             compression: Compression::None,
         };
         Self {

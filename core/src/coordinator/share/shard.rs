@@ -7,10 +7,9 @@ use super::{
 };
 use crate::{
     capacity::Capacity,
-    config::Layers,
+    config::{Layers, broker_keys},
     controller::image::Change,
     coordinator::{
-        GROUP_STATE_LIMIT,
         fan_out::{Order, Route},
         partition_for,
         shard::{Caller, CorruptRecord, Shard, ShardContext, ShardRecord},
@@ -337,7 +336,7 @@ impl Shard for StateShard {
             by_topic: SortedMap::new(),
             deleted_topics: SortedSet::new(),
             bytes: 0,
-            max_bytes: state_limit(&layers, GROUP_STATE_LIMIT),
+            max_bytes: state_limit(&layers, broker_keys::SEEDLOG_GROUP_STATE_MAX_BYTES),
             planted,
         }
     }
@@ -405,7 +404,8 @@ impl Shard for StateShard {
         _: &mut Effects,
     ) {
         if matches!(change, None | Some(Change::Config(_))) {
-            self.max_bytes = state_limit(&context.layers, GROUP_STATE_LIMIT);
+            self.max_bytes =
+                state_limit(&context.layers, broker_keys::SEEDLOG_GROUP_STATE_MAX_BYTES);
         }
         match change {
             None => self.find_deleted_topics(context),

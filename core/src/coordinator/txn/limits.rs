@@ -1,13 +1,16 @@
 //! The limits that the broker's settings and metadata put on a shard.
 
 use super::{TRANSACTIONS_TOPIC, records, state::Transaction};
-use crate::{config::Layers, coordinator::shard::ShardContext};
+use crate::{
+    config::{Layers, broker_keys},
+    coordinator::shard::ShardContext,
+};
 
 /// Room for the tagged fields that a record gains when its transaction ends.
 const TAGS_BYTES: usize = 32;
 
 pub(super) fn expiration_ms(layers: &Layers<'_>) -> i64 {
-    let millis = layers.broker_number("transactional.id.expiration.ms");
+    let millis = layers.get(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS);
     millis.expect("the setting has a default")
 }
 

@@ -23,9 +23,8 @@ mod tests;
 
 use std::collections::VecDeque;
 
-pub(crate) use self::calls::PartitionErrors;
 pub(super) use self::records::inspect;
-pub(crate) use self::requests::error_response as transaction_error;
+pub(crate) use self::{calls::PartitionErrors, requests::error_response as transaction_error};
 use self::{
     calls::{Calls, Item, Outcome},
     sender::{MarkerSender, Owner},
@@ -37,7 +36,7 @@ use super::{
 };
 use crate::{
     batch::Compression,
-    config::Layers,
+    config::{Layers, broker_keys},
     controller::{Capability, decide::TRANSACTIONS_TOPIC},
     ids::{ConnectionId, TopicPartition},
     protocol::{
@@ -82,7 +81,7 @@ pub(crate) struct TransactionCoordinator {
 impl TransactionCoordinator {
     pub(crate) fn new(layers: &Layers<'_>) -> Self {
         let buffer = layers
-            .broker_number("transaction.state.log.load.buffer.size")
+            .get(broker_keys::TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE)
             .and_then(|bytes| u32::try_from(bytes).ok());
         let config = Config {
             topic: TRANSACTIONS_TOPIC,

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     batch::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID},
+    config::broker_keys,
     controller::{Capability, decide::OFFSETS_TOPIC},
     coordinator::{partition_for, shard::ShardContext},
     ids::{TopicName, TopicPartition},
@@ -111,7 +112,7 @@ pub(super) fn apply(
             let count = count.or_else(|| {
                 context
                     .layers
-                    .broker_number("offsets.topic.num.partitions")?
+                    .get(broker_keys::OFFSETS_TOPIC_NUM_PARTITIONS)?
                     .try_into()
                     .ok()
             });

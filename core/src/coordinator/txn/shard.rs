@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     capacity::Capacity,
-    config::Layers,
+    config::{Layers, broker_keys},
     controller::{Capability, image::Change},
     coordinator::{
         TRANSACTION_STATE_LIMIT,
@@ -375,7 +375,7 @@ impl Shard for TransactionShard {
             timers: SortedSet::new(),
             idle: SortedSet::new(),
             last_holders: LastHolders::default(),
-            max_bytes: state_limit(&layers, TRANSACTION_STATE_LIMIT),
+            max_bytes: state_limit(&layers, broker_keys::SEEDLOG_TRANSACTION_STATE_MAX_BYTES),
             unused_ids: Vec::new(),
             expiration_ms: expiration_ms(&layers),
             planted,
@@ -478,7 +478,10 @@ impl Shard for TransactionShard {
         if !matches!(change, None | Some(Change::Config(_))) {
             return;
         }
-        self.max_bytes = state_limit(&context.layers, TRANSACTION_STATE_LIMIT);
+        self.max_bytes = state_limit(
+            &context.layers,
+            broker_keys::SEEDLOG_TRANSACTION_STATE_MAX_BYTES,
+        );
         let millis = expiration_ms(&context.layers);
         if std::mem::replace(&mut self.expiration_ms, millis) != millis {
             for (_, id) in std::mem::take(&mut self.idle) {

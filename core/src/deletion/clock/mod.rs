@@ -21,7 +21,7 @@ use self::{
     own::OwnClock,
 };
 use crate::{
-    config::Layers,
+    config::{Layers, broker_keys},
     ids::NodeId,
     protocol::private::{ClockReading, MajorityTime},
     sorted::SortedSet,
@@ -42,8 +42,8 @@ impl Limits {
     /// Returns `None` for an invalid dynamic config, which a controller that does not know the setting may have stored.
     fn read(layers: &Layers<'_>) -> Option<Self> {
         Some(Self {
-            tolerance_ms: layers.broker_number("seedlog.clock.tolerance.ms")?,
-            jump_wait_ms: (layers.broker_number("seedlog.clock.jump.wait.ms")?).unsigned_abs(),
+            tolerance_ms: layers.get(broker_keys::SEEDLOG_CLOCK_TOLERANCE_MS)?,
+            jump_wait_ms: (layers.get(broker_keys::SEEDLOG_CLOCK_JUMP_WAIT_MS)?).unsigned_abs(),
         })
     }
 

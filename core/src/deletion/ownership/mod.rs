@@ -29,6 +29,7 @@ use bytes::Bytes;
 
 use self::survey::{Listing, Restores, Survey, Trigger};
 use crate::{
+    config::broker_keys,
     controller::{Capability, image::MetadataImage, records::StoreClaimV1},
     ids::{NodeId, Offset},
     remote::{Store, StoreOp, StoreResult, keys::Mark},
@@ -37,7 +38,7 @@ use crate::{
 };
 
 /// The claims up to this number are void. [`RESTORED`] makes the cluster only read the store.
-pub(crate) const TAKEOVER: &str = "seedlog.remote.storage.takeover";
+pub(crate) const TAKEOVER: &str = broker_keys::SEEDLOG_REMOTE_STORAGE_TAKEOVER.name();
 pub(crate) const RESTORED: i64 = -1;
 
 /// A running original raises its claim at every tick, so a copy sees that well within the watch.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     capacity::Capacity,
-    config::{MemoryBudget, StaticConfig},
+    config::{MemoryBudget, StaticConfig, broker_keys},
     ids::ConnectionId,
     log::ReadId,
     planted::PlantedSet,
@@ -46,7 +46,7 @@ impl ParkedFetches {
         planted: PlantedSet,
     ) -> Self {
         let configured = fixed
-            .text("fetch.max.bytes")
+            .text_of(broker_keys::FETCH_MAX_BYTES)
             .and_then(|text| text.parse().ok());
         Self {
             response_bytes_max: configured

@@ -15,7 +15,7 @@ pub(super) use self::{buckets::Quota, mutations::Mutations};
 use super::{Call, Frontend, RequestContext, Services, fetch::may_replicate};
 use crate::{
     boundary::Effect,
-    config::StaticConfig,
+    config::{StaticConfig, broker_keys},
     controller::image::{MetadataImage, QuotaKey},
     ids::ConnectionId,
     protocol::private::CoordinatorClientId,
@@ -44,17 +44,18 @@ pub struct ConnectionRates {
 
 impl Quotas {
     pub(super) fn new(config: &StaticConfig) -> Self {
-        let number = |name: &str, default: u64| {
+        let number = |setting| {
             config
-                .text(name)
-                .and_then(|text| text.trim().parse().ok())
-                .unwrap_or(default)
+                .get::<i64>(setting)
+                .expect("it has a default")
+                .unsigned_abs()
         };
-        let seconds = number("quota.window.size.seconds", 1);
+        let seconds = number(broker_keys::QUOTA_WINDOW_SIZE_SECONDS);
         // Kafka averages over at least all windows but one.
-        let burst = Duration::from_secs((number("quota.window.num", 11) - 1).max(1) * seconds);
-        let mutation_burst = number("controller.quota.window.num", 11)
-            * number("controller.quota.window.size.seconds", 1);
+        let burst =
+            Duration::from_secs((number(broker_keys::QUOTA_WINDOW_NUM) - 1).max(1) * seconds);
+        let mutation_burst = number(broker_keys::CONTROLLER_QUOTA_WINDOW_NUM)
+            * number(broker_keys::CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS);
         // A refund is exact only if its charge was not capped.
         Self {
             bytes: Buckets::new(burst, THROTTLE_MAX),

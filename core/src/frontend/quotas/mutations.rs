@@ -4,6 +4,7 @@
 
 use super::{Buckets, Quota, THROTTLE_MAX, delay};
 use crate::{
+    config::broker_keys,
     controller::image::{MetadataImage, QuotaKey, TopicImage},
     frontend::{
         Call, Frontend, RequestContext, Services, TopicRef,
@@ -76,7 +77,7 @@ impl Mutations {
 }
 
 fn default_partitions(services: &Services<'_>) -> i32 {
-    let count = services.cluster.layers().broker_number("num.partitions");
+    let count = services.cluster.layers().get(broker_keys::NUM_PARTITIONS);
     count.and_then(|it| i32::try_from(it).ok()).unwrap_or(1)
 }
 

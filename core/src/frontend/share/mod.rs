@@ -40,7 +40,7 @@ pub(super) use self::{
 };
 use super::{Services, response_queue::ResponseQueue};
 use crate::{
-    config::{Layers, OverrideMap, StaticConfig},
+    config::{Layers, OverrideMap, StaticConfig, broker_keys},
     coordinator::StateOutcome,
     id_ranges::SHARE_READS,
     ids::ConnectionId,
@@ -87,15 +87,15 @@ impl ShareRequests {
     pub(super) fn new(fixed: &StaticConfig, response_bytes: usize, planted: PlantedSet) -> Self {
         let none = OverrideMap::new();
         let layers = &Layers::new(fixed, &none, &none);
-        let size = |name: &str| {
+        let size = |setting| {
             layers
-                .broker_number(name)
+                .get::<i64>(setting)
                 .and_then(|it| it.try_into().ok())
                 .expect("the setting is positive and has a default")
         };
         Self {
-            fetch_bytes_max: size("fetch.max.bytes"),
-            sessions: Sessions::new(size("group.share.max.share.sessions")),
+            fetch_bytes_max: size(broker_keys::FETCH_MAX_BYTES),
+            sessions: Sessions::new(size(broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS)),
             table: Table::new(ShareDefaults::new(layers)),
             memory: Memory::new(response_bytes, planted),
             dead_letters: DeadLetters::default(),

@@ -21,10 +21,7 @@ pub(in crate::mirror) struct Retention {
 
 impl Retention {
     pub(in crate::mirror) fn of(host: &Host<'_, '_>, topic: &str) -> Self {
-        let layers = host.env.cluster().layers();
-        let config = layers
-            .log_config(host.image().topic_configs(topic))
-            .unwrap_or_else(|_| layers.log_defaults());
+        let config = host.env.cluster().configs_of(topic).log_or_defaults();
         Self {
             ms: config.retention_ms.map(i64::unsigned_abs),
             bytes: config.retention_bytes.map(i64::unsigned_abs),

@@ -1,9 +1,9 @@
 //! Chooses a mirror's configs from its source's, and names those that do not carry over.
 
 use crate::{
-    config::{ConfigSource, Layers, OverrideMap, validate_topic_overrides},
+    config::{ConfigSource, Layers, OverrideMap, topic_keys, validate_topic_overrides},
     controller::{
-        decide::mirrors::MIRRORED_CONFIGS,
+        decide::mirrors::is_mirrored,
         image::{MetadataImage, ResourceKind},
     },
     mirror::{Host, notes::Notes},
@@ -17,22 +17,26 @@ use crate::{
 const VALUE_BYTES_MAX: usize = 100;
 /// Our defaults must not delete the records of a source that does not report these.
 const KEEP_ALL: [(&str, &str); 3] = [
-    ("cleanup.policy", "delete"),
-    ("retention.bytes", "-1"),
-    ("retention.ms", "-1"),
+    (topic_keys::CLEANUP_POLICY.name(), "delete"),
+    (topic_keys::RETENTION_BYTES.name(), "-1"),
+    (topic_keys::RETENTION_MS.name(), "-1"),
 ];
 /// Before Kafka 3.6 it was the only limit on timestamps, and until 4.0 it stands in for those that are not set.
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 const TIMESTAMP_LIMITS: [&str; 2] = [
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
+    topic_keys::MESSAGE_TIMESTAMP_AFTER_MAX_MS.name(),
+    topic_keys::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.name(),
 ];
 /// The configs that are not mirrored, although their broker-wide default decides what is acknowledged or kept.
-const COMPARED_DEFAULTS: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
+const COMPARED_DEFAULTS: [&str; 2] = [
+    topic_keys::MIN_INSYNC_REPLICAS.name(),
+    topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name(),
+];
 
 /// Only a preview asks for the configs that are not mirrored.
 pub(super) fn describe_topics(topics: &[String], wants_all: bool) -> DescribeConfigsRequestData {
-    let mirrored = MIRRORED_CONFIGS.into_iter().chain([TIMESTAMP_DIFFERENCE]);
+    let mirrored = topic_keys().iter().filter(|key| key.is_mirrored());
+    let mirrored = mirrored.map(|key| key.name()).chain([TIMESTAMP_DIFFERENCE]);
     let keys = (!wants_all).then(|| Vec::from_iter(mirrored.map(text)));
     let resources = topics.iter().map(|name| DescribeConfigsResource {
         resource_type: ResourceKind::Topic.code(),
@@ -60,11 +64,11 @@ pub(super) fn choose(
             continue;
         };
         let value = value.as_str();
-        if value.len() <= VALUE_BYTES_MAX && MIRRORED_CONFIGS.contains(&name) {
+        if value.len() <= VALUE_BYTES_MAX && is_mirrored(name) {
             all.insert(name.to_owned(), value.to_owned());
         } else if value.len() <= VALUE_BYTES_MAX && name == TIMESTAMP_DIFFERENCE {
             difference = Some(value);
-        } else if (name, value) == ("remote.storage.enable", "true") {
+        } else if (name, value) == (topic_keys::REMOTE_STORAGE_ENABLE.name(), "true") {
             notes.add(NoteKind::Differs, format!(
                 "topic {topic} is tiered at the source, and all of it lands on the disks here unless you set remote.storage.enable=true on the mirror"
             ));
@@ -118,8 +122,7 @@ pub(super) fn note_default(name: &str, theirs: &str, ours: Option<String>, notes
 
 fn note_left_out(layers: &Layers<'_>, topic: &str, (name, value): (&str, &str), notes: &mut Notes) {
     let alone = OverrideMap::from([(name.to_owned(), value.to_owned())]);
-    let is_settable =
-        !MIRRORED_CONFIGS.contains(&name) && validate_topic_overrides(layers, &alone).is_ok();
+    let is_settable = !is_mirrored(name) && validate_topic_overrides(layers, &alone).is_ok();
     let remedy = if is_settable {
         let setting = shell_word(&format!("{name}={value}"));
         format!("set it with `seedlog topic alter {topic} --config {setting}`")

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use super::{Job, Queue, Reading, configs::note_default, topics::Topics};
 use crate::{
     client::source::{SourceClient, SourceResponse},
+    config::broker_keys,
     controller::image::ResourceKind,
     ids::{Epoch, NodeId, Offset, TopicPartition},
     mirror::{
@@ -30,17 +31,17 @@ use crate::{
 const SAMPLED_PARTITIONS_MAX: usize = 2_000;
 /// The settings that applications notice, and that no topic config carries.
 const BROKER_SETTINGS: [&str; 8] = [
-    "auto.create.topics.enable",
-    "default.replication.factor",
-    "group.max.session.timeout.ms",
-    "group.min.session.timeout.ms",
-    "num.partitions",
-    "offset.metadata.max.bytes",
-    "offsets.retention.minutes",
-    "transaction.max.timeout.ms",
+    broker_keys::AUTO_CREATE_TOPICS_ENABLE.name(),
+    broker_keys::DEFAULT_REPLICATION_FACTOR.name(),
+    broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS.name(),
+    broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS.name(),
+    broker_keys::NUM_PARTITIONS.name(),
+    broker_keys::OFFSET_METADATA_MAX_BYTES.name(),
+    broker_keys::OFFSETS_RETENTION_MINUTES.name(),
+    broker_keys::TRANSACTION_MAX_TIMEOUT_MS.name(),
 ];
 
-const OPEN_WITHOUT_ACL: &str = "allow.everyone.if.no.acl.found";
+const OPEN_WITHOUT_ACL: &str = broker_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name();
 const LOCKOUT: &str = "an ACL for the link locks the applications out of each topic or group that had none, and the link needs none there";
 
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use super::{Job, MirroredPartition, Queue, Reading, configs};
 use crate::{
     capacity::Capacity,
     client::source::SourceResponse,
-    config::OverrideMap,
+    config::{OverrideMap, topic_keys},
     controller::{
         Capability,
         decide::{
@@ -330,8 +330,8 @@ impl Found {
                 self.replicas
             ));
         }
-        let policy = configs.get("cleanup.policy");
-        let tombstone_ms = configs.get("delete.retention.ms");
+        let policy = configs.get(topic_keys::CLEANUP_POLICY.name());
+        let tombstone_ms = configs.get(topic_keys::DELETE_RETENTION_MS.name());
         if policy.is_some_and(|policy| policy.contains("compact"))
             && let Some(Ok(millis @ ..SHORT_RETENTION_MS)) = tombstone_ms.map(|ms| ms.parse())
         {

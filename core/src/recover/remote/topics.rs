@@ -2,7 +2,7 @@
 
 use super::{PerformAll, RecoverError, replay, store::perform_many};
 use crate::{
-    config::tiering::is_set,
+    config::{tiering::is_set, topic_keys},
     controller::{
         image::{MetadataImage, ResourceKind},
         records::{ConfigV1, PartitionV1, Record, RemoveTopicV1},
@@ -11,7 +11,7 @@ use crate::{
     remote::{StoreOp, keys::Keys},
 };
 
-pub(super) const ENABLE: &str = "remote.storage.enable";
+pub(super) const ENABLE: &str = topic_keys::REMOTE_STORAGE_ENABLE.name();
 
 /// Adds what the backup of a manifest knows beyond the image. Returns the name of a topic that was not tiered in it.
 pub(super) fn add(
@@ -57,9 +57,9 @@ pub(super) fn add(
     // Its retention is unknown, and the default could delete it.
     let configs = [
         (ENABLE, "true"),
-        ("cleanup.policy", "delete"),
-        ("retention.ms", "-1"),
-        ("retention.bytes", "-1"),
+        (topic_keys::CLEANUP_POLICY.name(), "delete"),
+        (topic_keys::RETENTION_MS.name(), "-1"),
+        (topic_keys::RETENTION_BYTES.name(), "-1"),
     ];
     for (topic, (name, value)) in added.iter().cycle().zip(configs) {
         let (resource_type, resource_name) = (ResourceKind::Topic.code(), topic.clone());

@@ -7,7 +7,7 @@ use rand_chacha::rand_core::Rng as _;
 use crate::{
     capacity::Capacity,
     cluster::Cluster,
-    config::millionths,
+    config::{broker_keys, millionths},
     controller::features::Capability,
     ids::Offset,
     log::PassBudget,
@@ -104,26 +104,19 @@ fn start_pass(env: &mut Env<'_>, partitions: &mut Partitions, slot: SlotId) -> O
     let cluster = env.cluster();
     let layers = cluster.layers();
     let topic = partitions.get(slot)?.name().topic.as_str();
-    let config = layers
-        .log_config(cluster.image().topic_configs(topic))
-        .ok()?;
+    let config = cluster.configs_of(topic).log().ok()?;
+
     // Kafka's limit per cleaner thread.
     let bytes = layers
-        .broker_number("log.cleaner.dedupe.buffer.size")?
+        .get(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE)?
         .min(i32::MAX.into());
-    let rate = layers
-        .broker_value("log.cleaner.io.max.bytes.per.second")
-        .text?;
+    let rate = layers.get(broker_keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND)?;
     let budget = PassBudget {
         expiry_time: env.expiry_time(),
         io_bytes_per_second: rate.parse::<f64>().map_or(u64::MAX, |it| it as u64),
         bytes: Capacity::CleanerMapBytes
             .size_within(env.io.planted, usize::try_from(bytes).unwrap_or(0)),
-        load_ppm: millionths(
-            &layers
-                .broker_value("log.cleaner.io.buffer.load.factor")
-                .text?,
-        ),
+        load_ppm: millionths(&layers.get(broker_keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR)?),
     };
     let secret = || {
         let mut secret = [0; 16];
@@ -145,13 +138,13 @@ fn start_pass(env: &mut Env<'_>, partitions: &mut Partitions, slot: SlotId) -> O
 }
 
 fn next_round(now: Instant, cluster: &Cluster) -> Instant {
-    let backoff = cluster.layers().broker_number("log.cleaner.backoff.ms");
+    let backoff = cluster.layers().get(broker_keys::LOG_CLEANER_BACKOFF_MS);
     now.plus_millis(backoff.map_or(0, i64::unsigned_abs).max(BACKOFF_MS_MIN))
 }
 
 fn is_enabled(cluster: &Cluster) -> bool {
     let layers = cluster.layers();
     cluster.image().supports(Capability::Compaction)
-        && layers.broker_value("log.cleaner.enable").text.as_deref() != Some("false")
-        && layers.broker_number("log.cleaner.threads") != Some(0)
+        && layers.get(broker_keys::LOG_CLEANER_ENABLE) != Some(false)
+        && layers.get(broker_keys::LOG_CLEANER_THREADS) != Some(0)
 }

@@ -3,6 +3,7 @@
 use super::LogManager;
 use crate::{
     cluster::Cluster,
+    config::broker_keys,
     logdir::CheckpointKind,
     replica_manager::Env,
     replication::{Partitions, SlotId, SlotScan},
@@ -50,7 +51,7 @@ impl Housekeeping {
 
         let settings = &cluster.settings;
         let expiry_ms =
-            (cluster.layers()).broker_number("producer.id.expiration.check.interval.ms");
+            (cluster.layers()).get(broker_keys::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS);
         Self {
             tasks: [
                 every(Task::Retention, settings.log_retention_check_interval_ms),
@@ -139,7 +140,7 @@ fn expire_producers(
     let expiration_ms = env
         .cluster()
         .layers()
-        .broker_number("producer.id.expiration.ms");
+        .get(broker_keys::PRODUCER_ID_EXPIRATION_MS);
     let now_ms = env.expiry_time().as_millis();
     let cutoff_ms = now_ms.saturating_sub(expiration_ms.unwrap_or(i64::MAX));
     for slot in slots {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use crate::{
     capacity::Capacity,
     cluster::Cluster,
+    config::{broker_keys, setting::BrokerSetting},
     controller::features::Capability,
     event::Event,
     log::ScrubStep,
@@ -70,7 +71,7 @@ impl ScrubSchedule {
 
     /// Returns the pause before the next step.
     fn advance(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) -> u64 {
-        let rate = number(env.cluster(), "seedlog.scrub.bytes.per.second");
+        let rate = number(env.cluster(), broker_keys::SEEDLOG_SCRUB_BYTES_PER_SECOND);
         if rate == 0 {
             return interval_ms(env.cluster()).min(IDLE_MS);
         }
@@ -148,12 +149,9 @@ fn scrub(
 }
 
 fn interval_ms(cluster: &Cluster) -> u64 {
-    number(cluster, "seedlog.scrub.interval.ms")
+    number(cluster, broker_keys::SEEDLOG_SCRUB_INTERVAL_MS)
 }
 
-fn number(cluster: &Cluster, name: &str) -> u64 {
-    cluster
-        .layers()
-        .broker_number(name)
-        .map_or(0, i64::unsigned_abs)
+fn number(cluster: &Cluster, setting: BrokerSetting<i64>) -> u64 {
+    cluster.layers().get(setting).map_or(0, i64::unsigned_abs)
 }

@@ -4,8 +4,9 @@ use rand::Rng;
 
 use super::{audit::Losses, is_housekeeper};
 use crate::{
+    config::broker_keys,
     controller::records::StoreClaimV1,
-    deletion::{Ownership, Permission, Standing, TAKEOVER},
+    deletion::{Ownership, Permission, Standing},
     planted::Planted,
     protocol::health::{Condition, ConditionKind},
     remote::{Store, StoreResult},
@@ -119,7 +120,9 @@ fn standing<'a>(env: &Env<'a>) -> Standing<'a> {
         image: cluster.image(),
         image_end: cluster.committed_end(),
         is_current: cluster.is_metadata_current() && cluster.raft().live_leader().is_some(),
-        takeover: cluster.layers().broker_number(TAKEOVER),
+        takeover: cluster
+            .layers()
+            .get(broker_keys::SEEDLOG_REMOTE_STORAGE_TAKEOVER),
         is_housekeeper: is_housekeeper(env),
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::retained::Retained;
 use crate::{
     cluster::Cluster,
-    config::{broker_key, tiering::is_set},
+    config::{broker_key, tiering::is_set, topic_keys},
     controller::{
         Capability,
         decide::OFFSETS_TOPIC,
@@ -337,7 +337,7 @@ fn metadata(cluster: &Cluster, tiered: &mut SortedSet<TopicIdPartition>) -> Vec<
                 .map(|it| image.topic_configs(it.name().as_str()));
             tiered.extend(
                 configs
-                    .filter(|it| is_set(it, "remote.storage.enable"))
+                    .filter(|it| is_set(it, topic_keys::REMOTE_STORAGE_ENABLE.name()))
                     .map(|_| partition),
             );
             // A restore then knows the committed end, even if its objects are lost.

@@ -1,6 +1,9 @@
 //! The broker settings of tiered storage, as of the last tick.
 
-use crate::{config::Layers, replication::RateLimit};
+use crate::{
+    config::{Layers, broker_keys},
+    replication::RateLimit,
+};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Settings {
@@ -15,28 +18,28 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn read(layers: &Layers<'_>) -> Self {
-        let number = |name| {
+        let number = |setting| {
             layers
-                .broker_number(name)
+                .get::<i64>(setting)
                 .expect("the setting has a default")
         };
-        let millis = |name| number(name).unsigned_abs();
-        let rate = |name| {
+        let millis = |setting| number(setting).unsigned_abs();
+        let rate = |setting| {
             Some(RateLimit {
-                bytes_per_second: number(name),
+                bytes_per_second: number(setting),
                 is_balancer: false,
             })
             .filter(|it| it.bytes_per_second < i64::MAX)
         };
-        let wait_ms = millis("seedlog.remote.upload.max.wait.ms");
+        let wait_ms = millis(broker_keys::SEEDLOG_REMOTE_UPLOAD_MAX_WAIT_MS);
         Self {
-            interval_ms: millis("remote.log.manager.task.interval.ms").min(wait_ms / 4),
+            interval_ms: millis(broker_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS).min(wait_ms / 4),
             wait_ms,
-            sweep_interval_ms: millis("seedlog.remote.sweep.interval.ms"),
-            lookup_timeout_ms: millis("remote.list.offsets.request.timeout.ms"),
-            audit_requests: number("seedlog.remote.audit.max.requests"),
-            copy_rate: rate("remote.log.manager.copy.max.bytes.per.second"),
-            fetch_rate: rate("remote.log.manager.fetch.max.bytes.per.second"),
+            sweep_interval_ms: millis(broker_keys::SEEDLOG_REMOTE_SWEEP_INTERVAL_MS),
+            lookup_timeout_ms: millis(broker_keys::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS),
+            audit_requests: number(broker_keys::SEEDLOG_REMOTE_AUDIT_MAX_REQUESTS),
+            copy_rate: rate(broker_keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND),
+            fetch_rate: rate(broker_keys::REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use rustix::net::sockopt;
 use seedlog_core::{
-    config::{OverrideMap, StaticConfig},
+    config::{OverrideMap, StaticConfig, broker_keys},
     protocol,
     sorted::CollectMap,
 };
@@ -121,14 +121,20 @@ pub(super) fn read(
     problems: &mut Problems,
     notes: &mut Vec<String>,
 ) -> Vec<ListenerConfig> {
-    let text = settings.text("listeners").unwrap_or(LISTENERS);
+    let text = settings
+        .text_of(broker_keys::LISTENERS)
+        .unwrap_or(LISTENERS);
     let bound = read_endpoints("listeners", text, problems);
-    let advertised_text = settings.text("advertised.listeners");
+    let advertised_text = settings.text_of(broker_keys::ADVERTISED_LISTENERS);
     let advertised =
         advertised_text.map(|text| read_endpoints("advertised.listeners", text, problems));
-    let names: Vec<String> = items(settings.text("controller.listener.names").unwrap_or(""))
-        .map(str::to_ascii_uppercase)
-        .collect();
+    let names: Vec<String> = items(
+        settings
+            .text_of(broker_keys::CONTROLLER_LISTENER_NAMES)
+            .unwrap_or(""),
+    )
+    .map(str::to_ascii_uppercase)
+    .collect();
     check_protocols(settings, &bound, &names, problems);
     for endpoint in advertised.iter().flatten() {
         if !is_named(&bound, &endpoint.name) {
@@ -347,8 +353,9 @@ fn check_protocols(
     controller: &[String],
     problems: &mut Problems,
 ) {
-    let map: Option<BTreeMap<String, String>> =
-        settings.text("listener.security.protocol.map").map(|text| {
+    let map: Option<BTreeMap<String, String>> = settings
+        .text_of(broker_keys::LISTENER_SECURITY_PROTOCOL_MAP)
+        .map(|text| {
             items(text)
                 .filter_map(|item| item.split_once(':'))
                 .map(|(name, protocol)| {
@@ -388,9 +395,9 @@ fn check_protocols(
 }
 
 fn check_inter_broker(settings: &StaticConfig, clients: &[Endpoint], problems: &mut Problems) {
-    let Some(name) = settings.text("inter.broker.listener.name") else {
+    let Some(name) = settings.text_of(broker_keys::INTER_BROKER_LISTENER_NAME) else {
         if let Some(protocol) = settings
-            .text("security.inter.broker.protocol")
+            .text_of(broker_keys::SECURITY_INTER_BROKER_PROTOCOL)
             .map(str::trim)
             && protocol != PLAINTEXT
             && !is_named(clients, protocol)
@@ -401,7 +408,10 @@ fn check_inter_broker(settings: &StaticConfig, clients: &[Endpoint], problems: &
         }
         return;
     };
-    if settings.text("security.inter.broker.protocol").is_some() {
+    if settings
+        .text_of(broker_keys::SECURITY_INTER_BROKER_PROTOCOL)
+        .is_some()
+    {
         problems.add(
             "inter.broker.listener.name and security.inter.broker.protocol are mutually exclusive; remove the second",
         );

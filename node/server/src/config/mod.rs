@@ -15,7 +15,7 @@ use std::{
 use seedlog_core::{
     broker::{BrokerConfig, Listener, Voter},
     client::Address,
-    config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
+    config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig, broker_keys},
     ids::NodeId,
     planted::PlantedSet,
     protocol::FrameLimits,
@@ -215,7 +215,9 @@ impl NodeConfig {
             log_dirs,
             limits,
             notes,
-            rack: settings.text("broker.rack").map(str::to_owned),
+            rack: settings
+                .text_of(broker_keys::BROKER_RACK)
+                .map(str::to_owned),
             properties,
             security: NodeSecurity::default(),
             registry: None,
@@ -365,8 +367,8 @@ fn log_dirs(
     notes: &mut Vec<String>,
 ) -> Vec<PathBuf> {
     let text = settings
-        .text("log.dirs")
-        .or_else(|| settings.text("log.dir"));
+        .text_of(broker_keys::LOG_DIRS)
+        .or_else(|| settings.text_of(broker_keys::LOG_DIR));
     if text.is_none() {
         notes.push(format!(
             "log.dirs is not set: using {LOG_DIR}, which many systems clear on reboot"
@@ -390,7 +392,7 @@ fn log_dirs(
             dirs.len()
         ));
     }
-    if let Some(metadata) = settings.text("metadata.log.dir")
+    if let Some(metadata) = settings.text_of(broker_keys::METADATA_LOG_DIR)
         && dirs.first() != Some(&absolute(Path::new(metadata)))
     {
         problems.add(
@@ -411,7 +413,7 @@ fn listeners_of_nodes(settings: &StaticConfig, listeners: &[ListenerConfig]) -> 
         .iter()
         .filter(|listener| !listener.is_controller());
     let is_shared = of_brokers.count() < 2;
-    let between = settings.text("inter.broker.listener.name");
+    let between = settings.text_of(broker_keys::INTER_BROKER_LISTENER_NAME);
     let is_between = |listener: &ListenerConfig| {
         let named = between.is_some_and(|name| name.trim().eq_ignore_ascii_case(&listener.name));
         named && !is_shared
@@ -431,13 +433,12 @@ fn listener_indexes(
 }
 
 fn network_threads(settings: &StaticConfig) -> ThreadSettings {
-    let none = OverrideMap::new();
-    let layers = Layers::new(settings, &none, &none);
-    let number = |name| layers.broker_number(name)?.try_into().ok();
-    let threads = "num.network.threads";
+    let number = |setting| settings.get::<i64>(setting)?.try_into().ok();
+    let threads = broker_keys::NUM_NETWORK_THREADS;
     ThreadSettings {
-        threads: settings.text(threads).and_then(|_| number(threads)),
-        handoff_bytes_min: number("seedlog.network.handoff.min.bytes").unwrap_or(usize::MAX),
+        threads: settings.text_of(threads).and_then(|_| number(threads)),
+        handoff_bytes_min: number(broker_keys::SEEDLOG_NETWORK_HANDOFF_MIN_BYTES)
+            .unwrap_or(usize::MAX),
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 use seedlog_core::{
     broker::Voter,
     client::Address,
-    config::StaticConfig,
+    config::{StaticConfig, broker_keys},
     ids::NodeId,
     logdir::files::{META_PROPERTIES, MetaProperties},
 };
@@ -29,7 +29,7 @@ pub(super) struct Roles {
 impl Roles {
     /// Defaults to both roles.
     pub(super) fn read(settings: &StaticConfig) -> Self {
-        let Some(roles) = settings.text("process.roles") else {
+        let Some(roles) = settings.text_of(broker_keys::PROCESS_ROLES) else {
             return Self {
                 broker: true,
                 controller: true,
@@ -52,7 +52,7 @@ pub(super) fn read(
     let voters = read_voters(settings, problems);
     let servers = bootstrap_servers(settings);
     let id = settings
-        .text("node.id")
+        .text_of(broker_keys::NODE_ID)
         .map(|text| text.trim().parse::<i32>());
     let node_id = match (id, &voters[..]) {
         (Some(Ok(id)), _) if id >= 0 => NodeId(id),
@@ -105,7 +105,7 @@ fn check_membership(roles: Roles, node_id: NodeId, voters: &[Voter], problems: &
 pub(super) fn bootstrap_servers(settings: &StaticConfig) -> Vec<&str> {
     items(
         settings
-            .text("controller.quorum.bootstrap.servers")
+            .text_of(broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS)
             .unwrap_or(""),
     )
     .collect()
@@ -137,7 +137,7 @@ pub(super) fn initial_voter(
     if is_first && servers.len() == 1 {
         return Some(alone(node_id));
     }
-    if settings.text("node.id").is_none() && problems.0.is_empty() {
+    if settings.text_of(broker_keys::NODE_ID).is_none() && problems.0.is_empty() {
         problems.add("node.id is missing: a node that joins through controller.quorum.bootstrap.servers needs a unique id");
     }
     for error in servers
@@ -246,7 +246,12 @@ fn alone(node_id: NodeId) -> Voter {
 
 fn read_voters(settings: &StaticConfig, problems: &mut Problems) -> Vec<Voter> {
     let mut voters: Vec<Voter> = Vec::new();
-    let list: Vec<&str> = items(settings.text("controller.quorum.voters").unwrap_or("")).collect();
+    let list: Vec<&str> = items(
+        settings
+            .text_of(broker_keys::CONTROLLER_QUORUM_VOTERS)
+            .unwrap_or(""),
+    )
+    .collect();
     for item in &list {
         let Some(voter) = read_voter(item) else {
             problems.add(format!(

@@ -10,7 +10,7 @@ use std::{
 
 use seedlog_core::{
     broker::BrokerConfig,
-    config::{Layers, OverrideMap, StaticConfig},
+    config::{StaticConfig, broker_keys},
     ids::NodeId,
     sorted::StableSort,
     time::Timestamp,
@@ -55,15 +55,13 @@ impl Settings {
             .get("seedlog.record.dir")
             .map(|text| text.trim())
             .filter(|text| !text.is_empty())?;
-        let (fixed, none) = (
-            StaticConfig::new(config.properties.clone()).ok()?,
-            OverrideMap::new(),
-        );
-        let number =
-            |name| u64::try_from(Layers::new(&fixed, &none, &none).broker_number(name)?).ok();
-        let directory_bytes_max = number("seedlog.record.dir.max.bytes")?;
+        let fixed = StaticConfig::new(config.properties.clone()).ok()?;
+        let number = |setting| u64::try_from(fixed.get::<i64>(setting)?).ok();
+
+        let directory_bytes_max = number(broker_keys::SEEDLOG_RECORD_DIR_MAX_BYTES)?;
         // The restart after a crash must keep the recording of that crash.
-        let file_bytes_max = number("seedlog.record.file.max.bytes")?.min(directory_bytes_max / 2);
+        let file_bytes_max =
+            number(broker_keys::SEEDLOG_RECORD_FILE_MAX_BYTES)?.min(directory_bytes_max / 2);
         Some(Self {
             directory: directory.into(),
             file_bytes_max,

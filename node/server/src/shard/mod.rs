@@ -106,8 +106,7 @@ pub(crate) fn drive(
     let buffers = ground.files.buffers().sibling();
     buffers.keep_at_most(limits.partial_bytes_max / 2);
     let (threads, reports) = IoThreads::new(ground.threads, buffers.sibling());
-    let connections_room = ground.connections_room;
-    let connections_max = limits.connections_max.min(connections_room);
+    let connections_max = limits.connections_max.min(ground.connections_room);
     let memory = RequestMemory::new(limits.partial_bytes_max);
     let shard = Shard {
         clock,
@@ -118,7 +117,7 @@ pub(crate) fn drive(
             connections_max,
             ..limits
         },
-        connections_room,
+        connections_room: ground.connections_room,
         connections: FxHashMap::default(),
         accepted: accept::Accepted::default(),
         security: ground.security,
@@ -151,6 +150,7 @@ pub(crate) fn drive(
         peer_logs: PeerLogs::default(),
     };
     let shard = Rc::new(RefCell::new(shard));
+
     let tasks = tokio::task::LocalSet::new();
     let spawner = tasks.enter();
     tasks::spawn(handoff::feed_reports(Rc::clone(&shard), reports));

@@ -3,8 +3,11 @@
 use std::cell::LazyCell;
 
 use crate::{
-    coordinator::group::{Group, membership::Membership, records::Key, step::Step},
-    coordinator::shard::ShardContext,
+    config::broker_keys,
+    coordinator::{
+        group::{Group, membership::Membership, records::Key, step::Step},
+        shard::ShardContext,
+    },
     event::Event,
     planted::Planted,
     protocol::{
@@ -71,7 +74,7 @@ pub(in crate::coordinator::group) fn delete(
 pub(in crate::coordinator::group) fn expiry(
     context: &ShardContext<'_>,
 ) -> impl Fn(&mut Group, &mut Step<'_>) + use<> {
-    let minutes = context.layers.broker_number("offsets.retention.minutes");
+    let minutes = context.layers.get(broker_keys::OFFSETS_RETENTION_MINUTES);
     let (now, retention_ms) = (
         context.expiry_time,
         minutes.expect("it has a default") * 60_000,

@@ -2,6 +2,7 @@
 
 use super::{Fetching, Key, PartitionFetch};
 use crate::{
+    config::broker_keys,
     frontend::Services,
     log::{ReadId, ReadOutcome, ReadRequest},
     protocol::FetchPartition,
@@ -21,7 +22,7 @@ impl Fetching {
             let wait_ms = services
                 .cluster
                 .layers()
-                .broker_number("remote.fetch.max.wait.ms")
+                .get(broker_keys::REMOTE_FETCH_MAX_WAIT_MS)
                 .map_or(0, i64::unsigned_abs);
             let now = services.now.instant;
             let deadline = self.deadline.max(now.plus_millis(wait_ms));

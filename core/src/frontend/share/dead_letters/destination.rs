@@ -5,8 +5,10 @@ use bytes::Bytes;
 use crate::{
     cluster::Cluster,
     config::{
+        broker_keys,
         group_keys::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC},
         tiering::is_set,
+        topic_keys,
     },
     controller::{decide::invalid_topic_name, image::NO_LEADER},
     coordinator::{BrokerCall, CallId},
@@ -19,9 +21,8 @@ use crate::{
     share::ShareKey,
 };
 
-const ENABLE: &str = "errors.deadletterqueue.group.enable";
-const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
-const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
+const ENABLE: &str = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name();
+const PREFIX: &str = broker_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX.name();
 /// Has topic ids, so a letter cannot reach a later topic of the same name.
 const PRODUCE_VERSION: i16 = 13;
 /// Below the timeout of a call between brokers.
@@ -47,26 +48,29 @@ impl Destination {
         let (image, layers) = (cluster.image(), cluster.layers());
         let group = image.group_configs(&key.group);
         let name = group.get(DEAD_LETTER_TOPIC).map_or("", |name| name.trim());
-        let setting = |name: &str| layers.broker_value(name).text.unwrap_or_default();
         if let Some(reason) = invalid_topic_name(name) {
             return Err(format!("{DEAD_LETTER_TOPIC}: {reason}"));
         }
-        let prefix = setting(PREFIX);
+        let prefix = layers
+            .get(broker_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX)
+            .unwrap_or_default();
         if !name.starts_with(prefix.trim()) {
             return Err(format!(
                 "the name of topic {name} must start with {prefix:?} ({PREFIX})"
             ));
         }
         let Some(topic) = image.topic(name) else {
-            if setting(AUTO_CREATE).trim().eq_ignore_ascii_case("true") {
+            if layers.get(broker_keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE)
+                == Some(true)
+            {
                 missing.push(creatable(name));
             }
             return Err(format!(
                 "topic {name} does not exist; create it with {ENABLE}=true"
             ));
         };
-        let configs = image.topic_configs(name);
-        if !is_set(configs, ENABLE) {
+        let configs = cluster.configs_of(name);
+        if configs.get(topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE) != Some(true) {
             return Err(format!("topic {name} needs {ENABLE}=true"));
         }
         let index = key.partition.partition % topic.partition_count().max(1);
@@ -74,11 +78,8 @@ impl Destination {
             .partition(index)
             .map(|it| it.leader)
             .filter(|it| *it != NO_LEADER);
-        let own_limit = configs
-            .get("max.message.bytes")
-            .and_then(|it| it.trim().parse().ok());
-        let limit =
-            own_limit.or_else(|| layers.broker_number("message.max.bytes")?.try_into().ok());
+        let limit = configs.get(topic_keys::MAX_MESSAGE_BYTES);
+        let limit = limit.and_then(|bytes| usize::try_from(bytes).ok());
         Ok(Self {
             partition: TopicIdPartition::new(topic.id(), index),
             leader: leader.ok_or_else(|| format!("{name}-{index} has no leader"))?,
@@ -117,12 +118,15 @@ impl Destination {
 }
 
 fn creatable(name: &str) -> CreatableTopic {
-    let configs =
-        [(ENABLE, "true"), ("message.timestamp.type", "CreateTime")].map(|(name, value)| {
-            CreatableTopicConfig::default()
-                .with_name(text(name))
-                .with_value(Some(text(value)))
-        });
+    let configs = [
+        (ENABLE, "true"),
+        (topic_keys::MESSAGE_TIMESTAMP_TYPE.name(), "CreateTime"),
+    ]
+    .map(|(name, value)| {
+        CreatableTopicConfig::default()
+            .with_name(text(name))
+            .with_value(Some(text(value)))
+    });
     CreatableTopic {
         name: text(name),
         num_partitions: -1,
