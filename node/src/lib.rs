@@ -1,8 +1,7 @@
 //! Seedlog's Kafka [`client`] and, with the default feature `server`, its production driver: sockets, files, configuration and the
 //! command line around the sans-IO core.
 //!
-//! The driver decides nothing that could lose data: every decision is the core's, which the simulator drives as well. Read `shard`
-//! first, the loop that owns a machine and its sockets, then `files`, which performs its file operations.
+//! A broker's decisions are the core's, which the simulator drives as well. Read `shard` first, the loop that owns a machine and its sockets, then `files`, which performs its file operations.
 
 #[cfg(feature = "server")]
 pub mod cli;
@@ -16,5 +15,3 @@ pub use seedlog_server::{
     Clock, Machine, StartError, client, config, embedded, faults, files, logging, recording, run,
     shard,
 };
-#[cfg(feature = "server")]
-use seedlog_server::{monitor, node, signals, sys, tls};

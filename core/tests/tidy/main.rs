@@ -206,7 +206,7 @@ fn only_the_wrappers_use_the_released_boundary() {
     let roots = [
         "core/src/",
         "node/server/src/",
-        "node/src/cli/replay/",
+        "node/commands/src/replay/",
         "sim/src/",
     ];
     for source in rust_sources() {
@@ -283,6 +283,9 @@ fn node_never_names_the_simulator() {
         let production = [
             "node/src/",
             "node/Cargo.toml",
+            "node/app-test/",
+            "node/commands/",
+            "node/kafka-tools/",
             "node/net/",
             "node/schema/",
             "node/server/",

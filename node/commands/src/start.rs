@@ -1,0 +1,147 @@
+//! `seedlog start`: a broker with Kafka's configuration file.
+
+use std::{fmt::Display, process::ExitCode, sync::mpsc, thread, time::Duration};
+
+use seedlog_server::{
+    config::{NodeConfig, SettingsError, ignored_variables},
+    logging, node,
+    node::StartError,
+    shard::{Exit, Stop},
+    signals::SignalRelay,
+};
+use tokio::sync::oneshot;
+
+use super::output::{print_error, print_note};
+
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+
+pub fn run(args: &StartArgs) -> ExitCode {
+    let mut config = match load(args) {
+        Ok(config) => config,
+        Err(error) => return config_error(error),
+    };
+    if let Some(dir) = config
+        .log_dirs
+        .iter()
+        .find(|it| super::recover::is_half_restored(it))
+    {
+        print_error(format_args!(
+            "{} holds an unfinished restore: repeat seedlog recover --from-remote, or empty it",
+            dir.display()
+        ));
+        return ExitCode::FAILURE;
+    }
+    start_logging();
+    if !config.may_become_initial_voter() {
+        return exit_code(node::run_broker(&config, Stop::Signals, None));
+    }
+    let relay = match SignalRelay::start() {
+        Ok(relay) => relay,
+        Err(error) => {
+            print_error(error);
+            return ExitCode::FAILURE;
+        }
+    };
+    while let Some(stop) = relay.subscribe() {
+        let (killed, has_resolved) = watch_first_server(config.clone());
+        let ended = node::run_broker(&config, Stop::Channel(stop), Some(killed));
+        if !matches!(ended, Ok(Exit::Forced)) || has_resolved.try_recv().is_err() {
+            return exit_code(ended);
+        }
+        tracing::info!(
+        target: "seedlog::cli::start",
+                   "the first of controller.quorum.bootstrap.servers now resolves to this node; starting again"
+               );
+        config = match load(args) {
+            Ok(config) => config,
+            Err(error) => return config_error(error),
+        };
+    }
+    ExitCode::SUCCESS
+}
+
+pub fn load(args: &StartArgs) -> Result<NodeConfig, SettingsError> {
+    match &args.config {
+        Some(file) => NodeConfig::load(file, &args.overrides)
+            .and_then(NodeConfig::check_ignored_variables)
+            .map(without_environment),
+        None => NodeConfig::from_environment(&args.overrides),
+    }
+}
+
+/// Kills a node without a cluster once it turns out to be the initial voter. The second channel signals that cause.
+fn watch_first_server(config: NodeConfig) -> (oneshot::Receiver<()>, mpsc::Receiver<()>) {
+    let ((kill, killed), (report, has_resolved)) = (oneshot::channel(), mpsc::channel());
+    thread::spawn(move || {
+        while config.may_become_initial_voter() {
+            thread::sleep(LOOKUP_INTERVAL);
+            if config.is_first_server() && config.may_become_initial_voter() {
+                let _node_has_ended = report.send(());
+                return;
+            }
+        }
+        // Dropping it would kill the node.
+        std::mem::forget(kill);
+    });
+    (killed, has_resolved)
+}
+
+/// Adds a warning that names the `KAFKA_*` variables, if there are any.
+pub(crate) fn without_environment(mut config: NodeConfig) -> NodeConfig {
+    config.notes.extend(ignored_variables());
+    config
+}
+
+pub(crate) fn run_node(config: &NodeConfig) -> ExitCode {
+    start_logging();
+    exit_code(node::run_broker(config, Stop::Signals, None))
+}
+
+fn start_logging() {
+    logging::end_on_panic();
+    logging::start();
+}
+
+/// Prints a configuration error and returns the usage status.
+pub fn config_error(error: impl Display) -> ExitCode {
+    // A configuration error lists its problems on indented lines.
+    let text = error.to_string();
+    let mut lines = text.split("\n  ");
+    print_error(lines.next().unwrap_or_default());
+    lines.for_each(|line| print_note(format_args!("  {line}")));
+    ExitCode::from(USAGE)
+}
+
+pub(crate) fn exit_code(ended: Result<Exit, StartError>) -> ExitCode {
+    match ended {
+        Ok(Exit::Clean) => ExitCode::SUCCESS,
+        Ok(Exit::Forced) => ExitCode::from(FORCED),
+        Ok(Exit::Fatal(message)) => {
+            print_error(message);
+            ExitCode::FAILURE
+        }
+        Err(error) => {
+            print_error(error);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Options of `seedlog start`.
+#[derive(Debug, clap::Args)]
+pub struct StartArgs {
+    /// The configuration file, with Kafka's property names [default: KAFKA_* variables, as in Kafka's container image]
+    #[arg(long, value_name = "FILE")]
+    #[doc(hidden)]
+    pub config: Option<std::path::PathBuf>,
+    /// A property that overrides the file; repeatable
+    #[arg(long = "override", value_name = "NAME=VALUE")]
+    #[doc(hidden)]
+    pub overrides: Vec<String>,
+}
+
+/// The same status as for invalid arguments.
+pub const USAGE: u8 = 2;
+
+/// The status that a shell reports after SIGINT.
+const FORCED: u8 = 130;
