@@ -1,4 +1,4 @@
-# Runs the tests of node/tests/containers inside .ci/local-kubernetes. Sourced by the stages image and kubernetes.
+# Runs the tests of node/tests/stages/containers inside .ci/local-kubernetes. Sourced by the stages image and kubernetes.
 # SEEDLOG_BIN selects the binary, which must run on the image's glibc. SEEDLOG_SANDBOX names a sandbox that is up, and leaves it up.
 
 .ci/python-tools

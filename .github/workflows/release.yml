@@ -47,7 +47,7 @@ jobs:
       - name: Test the wheel
         run: |
           python -m pip install wheels/*.whl pytest confluent-kafka
-          python -m pytest node/tests/packages/python/test_faults.py
+          python -m pytest node/tests/stages/packages/python/test_faults.py
       - name: Take the binary from the wheel
         run: |
           unzip -j wheels/*.whl '*/scripts/seedlog' -d binary
@@ -86,7 +86,7 @@ jobs:
           path: binaries
       - run: mvn -B -f node/java install "-Dseedlog.binaries=$PWD/binaries"
       - name: Test the jar
-        run: mvn -B -f node/tests/packages/java test
+        run: mvn -B -f node/tests/stages/packages/java test
       - uses: actions/upload-artifact@v4
         with:
           name: release-jar

@@ -109,7 +109,7 @@ impl Broker {
 mod tests {
     use super::*;
     use crate::{
-        broker::tests::{CLIENT, Disk, Host, produce_request},
+        broker::tests::single::{CLIENT, Disk, Host, produce_request},
         protocol::encode_request,
     };
 

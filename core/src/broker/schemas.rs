@@ -124,7 +124,7 @@ mod tests {
     use crate::{
         broker::{
             Call, Effect,
-            tests::{Disk, Host},
+            tests::single::{Disk, Host},
         },
         registry::{LISTENER, Reply},
     };

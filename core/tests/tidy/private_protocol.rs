@@ -22,7 +22,7 @@ const CARRIER_FIELDS: &[(&str, &[&str])] = &[
         &[
             "core/wire/src/protocol/",
             "core/src/raft/wire/",
-            "core/src/broker/watermark_tests.rs",
+            "core/src/broker/tests/watermark.rs",
         ],
     ),
 ];

@@ -1,6 +1,6 @@
 //! Kafka's command-line tools, for health checks and init containers. The binary acts as one if it is run under that name.
 //!
-//! Scripts parse their output, so each prints what the tool of Kafka 4.4 prints. `tests/kafka_tools` compares the two.
+//! Scripts parse their output, so each prints what the tool of Kafka 4.4 prints. `tests/stages/kafka_tools` compares the two.
 
 mod acls;
 mod admin;

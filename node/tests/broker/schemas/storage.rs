@@ -142,7 +142,7 @@ fn a_node_without_the_setting_has_no_registry_thread_or_topic() {
 
 #[test]
 fn a_takeover_from_karapace_keeps_its_responses_and_its_deleted_ids() {
-    let fixture = workspace().join("node/tests/registry/karapace");
+    let fixture = workspace().join("node/tests/stages/registry/karapace");
     let read = |name| fs::read_to_string(fixture.join(name)).unwrap();
     let dir = temp_dir();
     let site = Site::standalone(dir.path(), "");
