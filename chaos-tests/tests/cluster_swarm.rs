@@ -2,13 +2,10 @@
 
 use seedlog_chaos_tests::{
     capsule::Capsule,
-    drill,
-    focused::PROFILES,
-    seeds,
+    drill, seeds,
     swarm::Family,
     sweep::{BUSY, Busy, Sweep},
 };
-use seedlog_core::planted::PlantedSet;
 use seedlog_sim::{plan::Fault, report::Report};
 
 /// All checkers pass under any broker and network faults within the fault budget.
@@ -45,138 +42,4 @@ fn run_without_permanent_crash(seed: u64) -> Report {
     let faults = &mut capsule.plan.faults;
     faults.retain(|fault| !matches!(fault.what, Fault::NeverReturn { .. }));
     capsule.run(&seeds::watch())
-}
-
-#[test]
-fn a_redirect_to_a_follower_has_no_stale_high_watermark() {
-    let profile = PROFILES.iter().find(|it| it.name == "rack-readers");
-    for run in 0..2 {
-        let report = drill::run(Family::Cluster, profile.unwrap().seed(run), None);
-        assert!(report.is_ok(), "{report}");
-    }
-}
-
-/// Among them are the registrations of dead incarnations.
-#[test]
-fn requests_arrive_late_after_handovers() {
-    let profile = PROFILES.iter().find(|it| it.name == "replica-handovers");
-    let late = (0..4).map(|run| {
-        let report = drill::run(Family::Cluster, profile.unwrap().seed(run), None);
-        assert!(report.is_ok(), "{report}");
-        report
-            .tally
-            .faults
-            .get("late-request")
-            .map_or(0, |it| it.effective)
-    });
-    assert!(late.sum::<u64>() > 100);
-}
-
-/// Runs a seed with the faults under which it found a bug.
-fn check_regression(seed: u64) {
-    let scenario = Family::Cluster.without_lasting_faults(seed, PlantedSet::NONE);
-    let capsule = Capsule {
-        plan: scenario.planned().clone(),
-        ..Capsule::of(Family::Cluster, seed, None)
-    };
-    capsule.run(&seeds::watch()).assert_ok();
-}
-
-/// The store loses a segment's index while its extension awaits the commit.
-#[test]
-fn repair_does_not_overtake_an_extension() {
-    check_regression(0x83030a);
-}
-
-/// The retry of a checkpoint is due while a new log's topic id is not durable yet.
-#[test]
-fn checkpoint_that_waits_for_an_fsync_does_not_spin() {
-    check_regression(0x850126);
-}
-
-/// A follower that saves its tail is elected, and must truncate to the remote log.
-#[test]
-fn election_abandons_a_tail_backup() {
-    check_regression(0x8501f6);
-}
-
-/// The store loses objects, and earlier PUTs land after their repair.
-#[test]
-fn repairs_survive_late_puts() {
-    check_regression(0x8502ee);
-}
-
-/// A late copy of a member's join releases partitions that it still consumes.
-#[test]
-fn late_join_fences_its_member() {
-    check_regression(0x8501fa);
-}
-
-/// The leader's log start moves more often than a long poll ends.
-#[test]
-fn follower_catches_a_moving_log_start() {
-    check_regression(0x85026e);
-}
-
-/// After unclean elections, a follower's committed records differ from those that its leader has deleted.
-#[test]
-fn follower_keeps_no_diverged_record_below_the_log_start() {
-    check_regression(0x86031c);
-}
-
-/// The last member of the ISR loses its disk. Of the other replicas, retention has emptied one, and one has missed a truncation.
-#[test]
-fn stale_replica_does_not_outrank_an_emptied_one() {
-    drill::run(Family::Cluster, 0xd20021f, None).assert_ok();
-}
-
-/// Both caches of downloads are full, and a reader waits for its block for longer than the turn of its index.
-#[test]
-fn tiered_reader_keeps_its_index_while_its_block_is_queued() {
-    drill::run(Family::Cluster, 0x115208a, None).assert_ok();
-}
-
-/// A restored partition directory brings back a tail that the follower had truncated, below its checkpointed high watermark.
-#[test]
-fn follower_truncates_a_restored_tail() {
-    check_regression(0xd30029a);
-}
-
-/// The balancer moves an audit's topic to a broker that has just joined.
-#[test]
-fn audit_expects_an_extra_replica_during_a_move() {
-    drill::run(Family::Cluster, 0xd300013, None).assert_ok();
-}
-
-/// The mirrors are created before the cluster grows, and the disk of their only replica lies.
-#[test]
-#[ignore = "slow: .ci/long slow-tests"]
-fn mirror_with_one_replica_has_the_budget_of_one_disk() {
-    drill::run(Family::Cluster, 0xd20005c, None).assert_ok();
-}
-
-/// Retention passes a lost object while uploads stand still, and the leader then frees the records of the next one.
-#[test]
-fn objects_after_an_expired_gap_count_as_copies() {
-    drill::run(Family::Cluster, 0xd2000e6, None).assert_ok();
-}
-
-#[test]
-fn tiered_seeds_restore_adopt_and_disable() {
-    let mut left = vec!["store-restore", "upload-adoption", "tiering-disabled"];
-    for seed in (2..200).step_by(4) {
-        let report = drill::run(Family::Single, seed, None);
-        assert!(report.is_ok(), "{report}");
-        left.retain(|kind| {
-            report
-                .tally
-                .faults
-                .get(kind)
-                .is_none_or(|it| it.effective == 0)
-        });
-        if left.is_empty() {
-            return;
-        }
-    }
-    panic!("no seed had {left:?}");
 }

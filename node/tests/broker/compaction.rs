@@ -16,91 +16,15 @@ use seedlog_core::{
     },
 };
 use seedlog_test_support::{
-    application::wait_until, broker::Site, data::now_ms, features::eventually, paths,
-    raw::Connection, security::Certificates,
+    application::wait_until,
+    broker::Site,
+    compaction::{offsets, site},
+    data::now_ms,
+    features::eventually,
+    paths,
+    raw::Connection,
+    security::Certificates,
 };
-
-fn site(name: &str) -> Site {
-    let settings = "log.cleaner.backoff.ms=50\nlog.cleaner.max.compaction.lag.ms=2000\nlog.cleaner.delete.retention.ms=100\n\
-                    offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
-                    transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\n";
-    Site::standalone(&Path::new(env!("CARGO_TARGET_TMPDIR")).join(name), settings)
-}
-
-/// Reads until the position equals the high watermark, and returns the offsets of the data records.
-fn offsets(client: &mut Connection, topic: &str) -> Vec<i64> {
-    let mut offsets = Vec::new();
-    for batch in client.read_after_start(topic, 0, 0).unwrap() {
-        let is_control = batch.bytes[22] & 0x20 != 0;
-        let records = Records::open(&batch.bytes, 1 << 20).unwrap();
-        offsets.extend(
-            records
-                .iter()
-                .filter(|_| !is_control)
-                .map(|record| record.unwrap().offset),
-        );
-    }
-    offsets
-}
-
-#[test]
-fn idle_topic_is_compacted_and_a_consumer_steps_over_its_removed_tail() {
-    let site = site("compaction-idle");
-    let broker = site.start();
-    let mut client = Connection::to(broker.address());
-    assert_eq!(
-        client
-            .create_topic("table", 1, &[("cleanup.policy", "compact")])
-            .unwrap(),
-        0
-    );
-    client.await_topic("table");
-    let timestamp = now_ms();
-    for (key, value, error) in [
-        (Some("a"), Some("1"), 0),
-        (Some("a"), Some("2"), 0),
-        (None, Some("3"), 87),
-        (Some("b"), Some("4"), 0),
-        (Some("b"), None, 0),
-    ] {
-        let mut builder = BatchBuilder::new(Compression::Snappy);
-        let (key, value) = (key.map(str::as_bytes), value.map(str::as_bytes));
-        builder
-            .append(&NewRecord {
-                timestamp,
-                key,
-                value,
-                headers: &[],
-            })
-            .unwrap();
-        assert_eq!(
-            client
-                .produce("table", -1, &[(0, builder.build().unwrap().to_vec())])
-                .unwrap()[0]
-                .error,
-            error
-        );
-    }
-    eventually("compaction", || {
-        (offsets(&mut client, "table") == [1]).then_some(())
-    });
-    broker.kill();
-    let broker = site.start();
-    let mut client = Connection::to(broker.address());
-    client.await_topic("table");
-    eventually("compaction", || {
-        (offsets(&mut client, "table") == [1]).then_some(())
-    });
-    assert_eq!(
-        client
-            .read_all("table", 0, 2)
-            .unwrap()
-            .last()
-            .unwrap()
-            .next_offset(),
-        4
-    );
-}
 
 /// The archive holds a log of all codecs that was compacted at level 2, and its replaced segment. It is never regenerated.
 #[test]

@@ -20,7 +20,6 @@ mod fencing;
 mod formats;
 mod formatting;
 mod io_threads;
-mod kills;
 mod lasting_faults;
 mod lockouts;
 mod may_stop;

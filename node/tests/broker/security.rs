@@ -6,32 +6,19 @@ use seedlog::{
     client::{ClientSecurity, Driver, DriverEvent},
     config::NodeConfig,
 };
-use seedlog_core::client::{Admin, AdminCall, ClientConfig};
-use seedlog_core::protocol::messages::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequestData,
-    SaslAuthenticateRequestData, SaslHandshakeRequestData,
+use seedlog_core::{
+    client::{Admin, AdminCall, ClientConfig},
+    protocol::messages::{
+        AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequestData,
+        SaslAuthenticateRequestData, SaslHandshakeRequestData,
+    },
 };
 use seedlog_test_support::{
     application::wait_until,
     broker::{Site, free_ports},
     raw::{Connection, Reply},
-    security::{Certificates, PASSWORD, jaas, login},
+    security::{Certificates, PASSWORD, assert_rejected, jaas, login, secured_site},
 };
-
-/// A node whose listener `SECURE` is at the returned address, beside a plaintext one.
-fn site(files: &Certificates, protocol: &str, more: &str) -> (Site, SocketAddr) {
-    let [plain, secure] = free_ports();
-    let settings = format!(
-        "node.id=1\nlisteners=PLAINTEXT://{plain},SECURE://{secure}\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,SECURE:{protocol}\n\
-         sasl.enabled.mechanisms=SCRAM-SHA-512\nseedlog.scram.initial.users=SCRAM-SHA-512=[name=alice,password={PASSWORD}]\n{}{}{more}",
-        files.key_store("node"),
-        files.trust_store("ca")
-    );
-    (
-        Site::with(&files.directory().join("node"), plain, &settings),
-        secure,
-    )
-}
 
 /// Sets a dynamic config of the broker, and returns the error code.
 fn alter(site: &Site, name: &str, value: &str) -> i16 {
@@ -50,18 +37,10 @@ fn alter(site: &Site, name: &str, value: &str) -> i16 {
         .error_code
 }
 
-#[track_caller]
-fn assert_rejected(result: Result<String, String>, cause: &str) {
-    assert!(
-        result.as_ref().is_err_and(|error| error.contains(cause)),
-        "expected {cause}: {result:?}"
-    );
-}
-
 #[test]
 fn records_of_all_sizes_pass_through_tls_and_scram() {
     let files = Certificates::generate();
-    let (site, address) = site(&files, "SASL_SSL", "");
+    let (site, address) = secured_site(&files, "SASL_SSL", "");
     let client = |password| files.client("SASL_SSL", &login("SCRAM-SHA-512", "alice", password));
     let lines: String = (0..80)
         .map(|line: usize| format!("{line}.").repeat(1 + line.pow(3) / 3) + "\n")
@@ -108,44 +87,12 @@ fn records_of_all_sizes_pass_through_tls_and_scram() {
 }
 
 #[test]
-fn a_client_certificate_is_verified_and_names_the_principal() {
-    let files = Certificates::generate();
-    let acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ALICE\n\
-        ssl.principal.mapping.rules=RULE:CN=(a.*),O=Tests/$1/U,DEFAULT";
-    for (mode, without_certificate) in [
-        ("required", "CertificateRequired"),
-        ("requested", "uthoriz"),
-    ] {
-        let (site, address) = site(
-            &files,
-            "SSL",
-            &format!("listener.name.secure.ssl.client.auth={mode}\n{acls}"),
-        );
-        let _broker = site.start();
-        let create =
-            |more: &str| files.run(address, &files.client("SSL", more), "topic create t", "");
-        assert_rejected(create(""), without_certificate);
-        assert_rejected(create(&files.key_store("expired")), "CertificateExpired");
-        assert_rejected(create(&files.key_store("foreign")), "fatal alert");
-        assert_rejected(create(&files.key_store("bob")), "uthoriz");
-        assert_rejected(files.run(address, "", "topic list", ""), "requires TLS");
-        let inline = fs::read_to_string(files.pem("alice"))
-            .unwrap()
-            .replace('\n', " ");
-        create(&format!(
-            "ssl.keystore.key={inline}\nssl.keystore.certificate.chain={inline}"
-        ))
-        .unwrap();
-    }
-}
-
-#[test]
 fn a_trusted_certificate_vouches_for_others_only_if_it_is_a_ca() {
     for is_ca in [None, Some(false), Some(true)] {
         let files = Certificates::generate();
         files.self_signed("own", is_ca).unwrap();
         let mutual = format!("{}ssl.client.auth=required", files.trust_store("own"));
-        let (site, address) = site(&files, "SSL", &mutual);
+        let (site, address) = secured_site(&files, "SSL", &mutual);
         let broker = site.start();
         let list = |more: &str| files.run(address, &files.client("SSL", more), "topic list", "");
         list(&files.key_store("own")).unwrap();
@@ -171,7 +118,7 @@ fn a_listed_certificate_needs_no_ca_but_still_expires() {
     let both = ["alice", "expired"].map(|name| fs::read_to_string(files.pem(name)).unwrap());
     fs::write(files.pem("listed"), both.concat()).unwrap();
     let mutual = format!("{}ssl.client.auth=required", files.trust_store("listed"));
-    let (site, address) = site(&files, "SSL", &mutual);
+    let (site, address) = secured_site(&files, "SSL", &mutual);
     let _broker = site.start();
     let list = |name| {
         files.run(
@@ -189,7 +136,7 @@ fn a_listed_certificate_needs_no_ca_but_still_expires() {
 #[test]
 fn certificates_reload_and_the_client_verifies_them() {
     let files = Certificates::generate();
-    let (site, address) = site(&files, "SSL", "");
+    let (site, address) = secured_site(&files, "SSL", "");
     let _broker = site.start();
     let list = |more: &str| files.run(address, &files.client("SSL", more), "topic list", "");
     fs::write(files.pem("node"), "half a file").unwrap();
@@ -228,7 +175,7 @@ fn certificates_reload_and_the_client_verifies_them() {
 #[test]
 fn a_plaintext_broker_stores_security_configs_and_warns_at_every_start() {
     let files = Certificates::generate();
-    let (site, _) = site(&files, "PLAINTEXT", "super.users=admin");
+    let (site, _) = secured_site(&files, "PLAINTEXT", "super.users=admin");
     let configs = [
         ("ssl.client.auth", "required"),
         ("listener.name.secure.plain.sasl.jaas.config", PASSWORD),
@@ -251,7 +198,7 @@ fn a_plaintext_broker_stores_security_configs_and_warns_at_every_start() {
 fn a_misspelt_setting_does_not_leave_a_secured_node_open() {
     let files = Certificates::generate();
     let load = |more: &str| {
-        site(&files, "SSL", more);
+        secured_site(&files, "SSL", more);
         let loaded = NodeConfig::load(&files.directory().join("node/server.properties"), &[]);
         loaded
             .map(|_| String::new())
@@ -279,7 +226,7 @@ fn a_misspelt_setting_does_not_leave_a_secured_node_open() {
 #[tokio::test]
 async fn a_client_that_was_not_polled_renews_its_session_before_it_sends() {
     let files = Certificates::generate();
-    let (site, address) = site(&files, "SASL_PLAINTEXT", "connections.max.reauth.ms=2000");
+    let (site, address) = secured_site(&files, "SASL_PLAINTEXT", "connections.max.reauth.ms=2000");
     let _broker = site.start();
     let properties = login("SCRAM-SHA-512", "alice", PASSWORD) + "security.protocol=SASL_PLAINTEXT";
     let config = ClientConfig::new(vec![address.to_string().parse().unwrap()], "test", 1);
@@ -304,7 +251,7 @@ fn unauthenticated_peers_get_little_memory_and_time() {
     };
     let stalled = [("SSL", [0x16, 3, 1]), ("SASL_PLAINTEXT", [0; 3])].map(|(protocol, start)| {
         let files = Certificates::generate();
-        let (site, address) = site(&files, protocol, "max.connections.per.ip=1");
+        let (site, address) = secured_site(&files, protocol, "max.connections.per.ip=1");
         let broker = site.start();
         if protocol != "SSL" {
             let mut large = Connection::to(address);
@@ -332,7 +279,7 @@ fn login_may_pause_between_its_steps() {
     let files = Certificates::generate();
     let plain = "sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN\nlistener.name.secure.plain.sasl.jaas.config=\
                  org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=\"secret\";\n";
-    let (site, address) = site(&files, "SASL_SSL", plain);
+    let (site, address) = secured_site(&files, "SASL_SSL", plain);
     let _broker = site.start();
     let work = || std::thread::sleep(Duration::from_secs(12));
     let mut tls = files.begin_handshake(address).unwrap();
@@ -352,7 +299,7 @@ fn login_may_pause_between_its_steps() {
 fn a_security_setting_that_cannot_take_effect_stops_the_start() {
     let files = Certificates::generate();
     let load = |more: &str| {
-        site(&files, "SASL_SSL", more);
+        secured_site(&files, "SASL_SSL", more);
         let loaded = NodeConfig::load(&files.directory().join("node/server.properties"), &[]);
         assert!(!format!("{loaded:?}").contains(PASSWORD));
         loaded

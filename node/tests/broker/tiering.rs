@@ -123,12 +123,6 @@ fn assert_holds_from(process: &Process, start: i64) {
 }
 
 #[test]
-fn book_commands_lead_from_an_empty_store_to_a_restore() {
-    let dir = temp_dir();
-    follow_the_book(dir.path(), &Store::directory(&dir.path().join("store")));
-}
-
-#[test]
 fn list_offsets_spans_both_tiers() {
     let (fixture, base) = (Fixture::new(), now_ms());
     let process = fixture.site.start();

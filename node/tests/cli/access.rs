@@ -1,6 +1,6 @@
 //! `seedlog acl` and `seedlog quota` catch mistakes, and denials name what is missing.
 
-use crate::{Broker, groups::column};
+use crate::{Broker, column};
 
 fn broker() -> Broker {
     Broker::with(&[

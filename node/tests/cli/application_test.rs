@@ -2,28 +2,12 @@
 
 use std::process::{Command, Output};
 
-use seedlog_test_support::paths::temp_dir;
+use seedlog_test_support::{
+    app_test::{only_run, test},
+    paths::temp_dir,
+    shell::errors,
+};
 use serde_json::Value;
-
-use crate::errors;
-
-fn test(options: &str, script: &str) -> Output {
-    let (seedlog, directory) = (env!("CARGO_BIN_EXE_seedlog"), temp_dir());
-    let mut command = Command::new(seedlog);
-    command
-        .arg("test")
-        .args(options.split(' '))
-        .args(["--", "sh", "-c", script]);
-    command
-        .env("SEEDLOG", seedlog)
-        .env("TMPDIR", directory.path())
-        .output()
-        .unwrap()
-}
-
-fn only_run(output: &Output) -> Value {
-    serde_json::from_slice::<Value>(&output.stdout).unwrap()["runs"][0].take()
-}
 
 #[test]
 fn a_producer_loses_acknowledged_writes_only_with_acks_1() {
@@ -58,31 +42,6 @@ fn a_producer_loses_acknowledged_writes_only_with_acks_1() {
             .any(|fault| fault["kind"] == "unreplicated-write" && fault["fired"] == true),
         "{run}"
     );
-}
-
-#[test]
-fn a_fault_at_produce_hits_the_only_instance_that_writes() {
-    let hits = |writer: u16| {
-        let consume = "$SEEDLOG consume in --group g --from-beginning -b {bootstrap}";
-        let produce = "$SEEDLOG produce -t out -b {bootstrap}";
-        let output = test(
-            "--seed 1 --input in --topic out --only drop-produce-response --json",
-            &format!(
-                "{consume} | if [ $SEEDLOG_INSTANCE = {writer} ]; then {produce}; else cat >/dev/null; fi"
-            ),
-        );
-        let run = only_run(&output);
-        assert_eq!(output.status.code(), Some(0), "{run}");
-        assert_eq!(
-            run["faults"][0]["detail"],
-            format!("dropped the response to one Produce of instance {writer}")
-        );
-    };
-    // The seed prefers one of the two.
-    std::thread::scope(|scope| {
-        scope.spawn(|| hits(1));
-        hits(2);
-    });
 }
 
 #[test]

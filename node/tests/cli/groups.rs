@@ -4,29 +4,15 @@ use std::{fs::File, thread, time::Duration};
 
 use rustix::process::Signal;
 use seedlog_core::protocol::{KafkaString, messages::ConsumerGroupHeartbeatRequestData};
-use seedlog_test_support::raw::Connection;
+use seedlog_test_support::{
+    raw::Connection,
+    shell::{column, filled},
+};
 
 use crate::{
     Broker, command, numbers, run,
     running::{Running, wait_until},
 };
-
-/// Returns a column of the table in `output`.
-pub(crate) fn column<'a>(output: &'a str, name: &str) -> Vec<&'a str> {
-    let mut rows = output.lines().map(str::split_whitespace);
-    let index = rows
-        .find_map(|mut row| row.position(|cell| cell == name))
-        .unwrap();
-    rows.map(|mut row| row.nth(index).unwrap()).collect()
-}
-
-/// A broker with the numbers from 1 to `count` in the one partition of topic `t`.
-fn filled(count: usize) -> Broker {
-    let broker = Broker::start();
-    broker.ok("topic create t --partitions 1", b"");
-    broker.ok("produce -t t", numbers(count).as_bytes());
-    broker
-}
 
 fn described(broker: &Broker, name: &str) -> String {
     column(&broker.ok("group describe g", b""), name).join(" ")
@@ -38,25 +24,6 @@ fn await_members(broker: &Broker, count: usize) {
         String::from_utf8_lossy(&output.stdout)
             .contains(&format!("Stable  Assignor: range  Members: {count}"))
     });
-}
-
-#[test]
-fn group_resumes_after_the_last_printed_record_and_is_deleted() {
-    let broker = filled(5);
-    let line = "consume -t t -g g --from-beginning";
-    assert_eq!(broker.ok(&format!("{line} -n 2"), b""), "1\n2\n");
-    assert_eq!(
-        broker.ok("group describe", b""),
-        "Group: g  Type: classic  State: Empty  Assignor: -  Members: 0  Coordinator: 1\n\
-         TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  CONSUMER-ID  HOST  CLIENT-ID\n\
-         t      0          2               5               3    -            -     -\n"
-    );
-    assert_eq!(column(&broker.ok("group list --long", b""), "LAG"), ["3"]);
-    assert_eq!(broker.ok(&format!("{line} -e"), b""), "3\n4\n5\n");
-    assert_eq!(broker.ok(&format!("{line} --timeout-ms 3000"), b""), "");
-    assert_eq!(broker.ok("group delete g", b""), "Deleted group g.\n");
-    assert_eq!(broker.ok("group list", b""), "");
-    broker.ok("group delete --group g --if-exists", b"");
 }
 
 #[test]

@@ -2,11 +2,10 @@
 
 use seedlog_test_support::{
     features::eventually,
+    linked_node::Broker,
     linking::Side,
     status::{Status, has_condition},
 };
-
-use crate::linking::Broker;
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true\n";
 

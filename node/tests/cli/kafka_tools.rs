@@ -6,25 +6,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use seedlog_test_support::{
     broker::{Site, free_ports},
     security::{Certificates, PASSWORD, login},
+    shell::tool,
 };
 
 use super::*;
-
-/// `@` stands for the bootstrap flag.
-fn tool(address: &str, line: &str, input: &str) -> Output {
-    let line = line.replace('@', &format!("--bootstrap-server PLAINTEXT://{address}"));
-    let mut words = line.split(' ');
-    let (reader, mut writer) = io::pipe().unwrap();
-    writer.write_all(input.as_bytes()).unwrap();
-    drop(writer);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_seedlog"));
-    command
-        .arg0(words.next().unwrap())
-        .args(words)
-        .stdin(reader)
-        .output()
-        .unwrap()
-}
 
 #[track_caller]
 fn ok(broker: &Broker, line: &str) -> String {
@@ -219,45 +204,6 @@ fn a_script_finds_a_groups_lag_in_the_sixth_column() {
         .lines()
         .filter_map(|it| it.split_whitespace().nth(5)?.parse::<u64>().ok());
     assert_eq!(lags.sum::<u64>(), 120, "{table}");
-}
-
-#[test]
-fn a_created_user_gets_only_the_granted_access() {
-    let (files, [plain, secure]) = (Certificates::generate(), free_ports());
-    let settings = format!(
-        "listeners=PLAINTEXT://{plain},SASL_PLAINTEXT://{secure}\nsasl.enabled.mechanisms=SCRAM-SHA-512\nsuper.users=User:ANONYMOUS\n\
-         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-    );
-    let site = Site::with(&files.directory().join("node"), plain, &settings);
-    let _node = site.start();
-    for line in [
-        &format!(
-            "kafka-configs @ --alter --user alice --add-config SCRAM-SHA-512=[iterations=4097,password={PASSWORD}]"
-        ),
-        "kafka-acls @ --add --allow-principal User:alice --producer --topic shop --resource-pattern-type PREFIXED",
-        "kafka-acls @ --add --deny-principal User:alice --operation Write --operation DescribeConfigs --topic shop2",
-    ] {
-        let output = tool(&plain.to_string(), line, "");
-        assert!(output.status.success(), "{output:?}");
-    }
-    for (password, status) in [(PASSWORD, 0), ("wrong", 1)] {
-        let file = files.file(
-            &(login("SCRAM-SHA-512", "alice", password) + "security.protocol=SASL_PLAINTEXT"),
-        );
-        let line = format!("kafka-cluster cluster-id @ --config {}", file.display());
-        let output = tool(&secure.to_string(), &line, "");
-        assert_eq!(output.status.code(), Some(status), "{output:?}");
-        assert_eq!(errors(&output).contains("invalid credentials"), status == 1);
-    }
-    let client = files.file(&login("SCRAM-SHA-512", "alice", PASSWORD));
-    for (topic, status) in [("shop1", 0), ("shop2", 1), ("other", 1)] {
-        let line = format!(
-            "kafka-console-producer @ --topic {topic} --producer.config {} --producer-property security.protocol=SASL_PLAINTEXT",
-            client.display()
-        );
-        let output = tool(&secure.to_string(), &line, "x\n");
-        assert_eq!(output.status.code(), Some(status), "{output:?}");
-    }
 }
 
 #[test]

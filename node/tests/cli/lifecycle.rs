@@ -104,7 +104,7 @@ fn blocked_clients_end_on_one_signal() {
     crate::running::wait_until("the producer runs", || {
         run(&broker.address, "consume -t u --from-beginning -e", b"").stdout == b"first\n"
     });
-    broker._process.pause();
+    broker.process.pause();
     // More than a pipe holds, so the producer has read some.
     let stdin = producer.0.stdin.as_mut().unwrap();
     stdin.write_all(numbers(100_000).as_bytes()).unwrap();

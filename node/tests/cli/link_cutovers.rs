@@ -12,11 +12,11 @@ use seedlog_core::protocol::private::{
 use seedlog_test_support::{
     cutovers,
     features::commit,
+    linked_node::Broker,
     linking::{Side, Writer},
     paths,
+    running::wait_until,
 };
-
-use crate::{linking::Broker, running::wait_until};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true";
 const SHORT_AGE: &str = "seedlog.link.offsets.max.age.ms=1500";

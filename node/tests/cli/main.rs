@@ -9,7 +9,6 @@ mod access;
 mod application_test;
 mod conveniences;
 mod elections;
-mod failover;
 mod faults;
 mod groups;
 mod healing;
@@ -19,8 +18,6 @@ mod kafka_tools;
 mod lifecycle;
 mod link_cutovers;
 mod linking;
-mod releases;
-mod running;
 mod schema_cli;
 mod scripting;
 mod share_groups;
@@ -35,97 +32,13 @@ use std::{
 };
 
 use seedlog_core::batch::BatchHeader;
-use seedlog_test_support::{broker::Process, paths::temp_dir};
+use seedlog_test_support::{
+    broker::Process,
+    paths::temp_dir,
+    running,
+    shell::{Broker, column, command, errors, numbers, run},
+};
 use tempfile::TempDir;
-
-/// `seedlog dev` on a free port and an empty directory.
-struct Broker {
-    _process: Process,
-    address: String,
-    data: TempDir,
-}
-
-impl Broker {
-    fn start() -> Self {
-        Self::with(&[])
-    }
-
-    fn with(arguments: &[&str]) -> Self {
-        let data = temp_dir();
-        let process = Process::dev(data.path(), arguments, Stdio::null());
-        Self {
-            address: process.address().to_string(),
-            _process: process,
-            data,
-        }
-    }
-
-    /// Runs a command that must succeed; returns what it printed.
-    fn ok(&self, line: &str, input: &[u8]) -> String {
-        let output = run(&self.address, line, input);
-        assert!(output.status.success(), "{line}: {}", errors(&output));
-        String::from_utf8(output.stdout).unwrap()
-    }
-
-    /// Runs a command that must exit with `status`, and print `text` to standard error.
-    #[track_caller]
-    fn reports(&self, line: &str, status: i32, text: &str) {
-        let output = run(&self.address, line, b"x\n");
-        assert!(
-            output.status.code() == Some(status) && errors(&output).contains(text),
-            "{line}: {output:?}"
-        );
-    }
-
-    /// Runs a command that must fail; returns its exit status and standard error.
-    fn fails(&self, line: &str, input: &[u8]) -> (i32, String) {
-        let output = run(&self.address, line, input);
-        (output.status.code().unwrap(), errors(&output))
-    }
-}
-
-fn command(address: &str, line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_seedlog"));
-    command
-        .args(line.split(' '))
-        .args(["--bootstrap-server", address])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    command
-}
-
-fn run(address: &str, line: &str, input: &[u8]) -> Output {
-    let mut process = command(address, line).spawn().unwrap();
-    let mut stdin = process.stdin.take().unwrap();
-    let input = input.to_vec();
-    // A command may end without reading everything.
-    let writer = thread::spawn(move || drop(stdin.write_all(&input)));
-    let output = process.wait_with_output().unwrap();
-    writer.join().unwrap();
-    output
-}
-
-fn errors(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
-fn numbers(to: usize) -> String {
-    (1..=to).map(|number| format!("{number}\n")).collect()
-}
-
-#[test]
-fn every_line_comes_back_in_order_with_every_codec() {
-    let broker = Broker::start();
-    let input = numbers(20_000);
-    for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
-        let line = format!("produce -t {codec} --partition 0 --compression-type {codec}");
-        broker.ok(&format!("topic create {codec} --partitions 2"), b"");
-        broker.ok(&line, input.as_bytes());
-        let output = broker.ok(&format!("consume -t {codec} --from-beginning -e"), b"");
-        assert!(output == input, "{codec} changed what was written");
-    }
-}
 
 #[test]
 fn keys_headers_offsets_and_times_are_printed_as_kafka_prints_them() {
@@ -159,30 +72,6 @@ fn unacknowledged_lines_have_left_when_the_command_ends() {
     // The broker reads them after the command has ended.
     let line = "consume -t t --from-beginning -n 100000";
     assert!(broker.ok(line, b"") == input, "lines are missing");
-}
-
-#[test]
-fn topics_are_created_described_and_deleted() {
-    let broker = Broker::start();
-    let line = "topic create orders --partitions 3 --config retention.ms=1000000";
-    assert_eq!(broker.ok(line, b""), "Created topic orders.\n");
-    assert_eq!(broker.ok("topic list", b""), "orders\n");
-    let described = broker.ok("topic describe --topic orders", b"");
-    assert!(described.starts_with("Topic: orders\tTopicId: "));
-    assert!(described.contains("\tPartitionCount: 3\tReplicationFactor: 1\t"));
-    assert!(described.contains("Configs: retention.ms=1000000"));
-    assert!(described.contains("\tTopic: orders\tPartition: 2\tLeader: 1\tReplicas: 1\tIsr: 1"));
-    assert_eq!(described.lines().count(), 4);
-    let (code, text) = broker.fails("topic create orders", b"");
-    assert!(code == 1 && text.contains("--if-not-exists"), "{text}");
-    broker.ok("topic create orders --if-not-exists", b"");
-    assert_eq!(
-        broker.ok("topic delete orders", b""),
-        "Deleted topic orders.\n"
-    );
-    assert_eq!(broker.ok("topic list", b""), "");
-    let (code, text) = broker.fails("topic delete orders", b"");
-    assert!(code == 1 && text.contains("--if-exists"), "{text}");
 }
 
 #[test]
@@ -313,16 +202,16 @@ fn produce_is_idempotent_where_acks_allow() {
 fn new_cluster_has_every_feature_at_its_highest_level() {
     let broker = Broker::start();
     let table = broker.ok("cluster features", b"");
-    assert!(groups::column(&table, "FEATURE").contains(&"seedlog.metadata.version"));
+    assert!(column(&table, "FEATURE").contains(&"seedlog.metadata.version"));
     assert!(table.lines().any(|it| it.split_whitespace().eq([
         "1",
         "metadata.version",
         "33-33",
         "33"
     ])));
-    for (supported, finalized) in groups::column(&table, "SUPPORTED")
+    for (supported, finalized) in column(&table, "SUPPORTED")
         .iter()
-        .zip(groups::column(&table, "FINALIZED"))
+        .zip(column(&table, "FINALIZED"))
     {
         assert_eq!(supported.split_once('-').unwrap().1, finalized);
     }

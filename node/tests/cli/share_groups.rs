@@ -9,9 +9,7 @@ use seedlog_test_support::{
 };
 
 use crate::{
-    Broker,
-    groups::column,
-    numbers,
+    Broker, column, numbers,
     running::{Running, wait_until},
 };
 
@@ -98,7 +96,7 @@ fn metrics_and_status_page_show_share_groups() {
     let get = |path: &str| http(&site, path);
     let broker = Broker {
         address: process.address().to_string(),
-        _process: process,
+        process,
         data,
     };
     fill(&broker);
@@ -121,42 +119,4 @@ fn metrics_and_status_page_show_share_groups() {
     let cells = row.split("</tr>").next().unwrap().split("<td").skip(1);
     let cells: Vec<&str> = cells.filter_map(|it| it.split(['>', '<']).nth(1)).collect();
     assert_eq!(cells, ["g", "Empty (share)", "t", "1", "3"]);
-}
-
-#[test]
-fn new_share_group_explains_its_start_which_a_group_config_changes() {
-    let broker = Broker::start();
-    broker.ok("produce -t t", b"old\n");
-    broker.ok(
-        "config set --group early share.auto.offset.reset=earliest",
-        b"",
-    );
-    assert_eq!(
-        column(&broker.ok("config list -g early", b""), "VALUE"),
-        ["earliest"]
-    );
-    assert_eq!(
-        broker.ok("consume t --share-group early -n 1", b""),
-        "old\n"
-    );
-    broker.ok("config delete -g early share.auto.offset.reset", b"");
-    assert!(
-        broker
-            .ok("config list -g early --all", b"")
-            .contains("latest")
-    );
-    broker.reports("config set -g early typo=1", 1, "INVALID_CONFIG");
-    broker.reports("consume t --group early", 1, "read it with --share-group");
-
-    let mut late = crate::command(&broker.address, "consume t --share-group late -n 1")
-        .spawn()
-        .unwrap();
-    let hint = BufReader::new(late.stderr.take().unwrap())
-        .lines()
-        .next()
-        .unwrap()
-        .unwrap();
-    assert!(hint.contains("starts at the end"), "{hint}");
-    broker.ok("bench -t t --rate 10 --seconds 1", b"");
-    assert!(late.wait().unwrap().success());
 }

@@ -30,5 +30,5 @@ mod sick_node;
 pub(super) mod single;
 mod tiering;
 mod transaction;
+mod turns;
 mod watermark;
-mod work;

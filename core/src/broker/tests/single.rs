@@ -1,6 +1,5 @@
 //! Tests a single broker on an in-memory disk without latency.
 
-use crate::test_requests::{create_topics_request, fetch_topic, metadata_topic};
 use std::collections::VecDeque;
 
 use bytes::Bytes;
@@ -12,7 +11,7 @@ use crate::{
     ids::{ConnectionId, NodeId, Uuid},
     planted::PlantedSet,
     protocol::{
-        KafkaString,
+        self, ClientRequest, KafkaString, decode_response, encode_request,
         messages::{
             CreatableTopic, CreatableTopicConfig, DeleteTopicsRequestData, FetchRequestData,
             ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic, MetadataRequestData,
@@ -22,9 +21,9 @@ use crate::{
                 produce_request::{PartitionProduceData, TopicProduceData},
             },
         },
-        {self, ClientRequest, decode_response, encode_request},
     },
-    storage::{Completion, FileOp, FilePath, LogDirId},
+    storage::{Completion, FileOp, FilePath, LogDirId, StorageOp},
+    test_requests::{create_topics_request, fetch_topic, metadata_topic},
     time::Timestamp,
     work::visits,
 };
@@ -51,6 +50,33 @@ pub(in crate::broker) struct Host {
     held: Option<Vec<Completion>>,
     /// The most work that one input has caused.
     pub(in crate::broker) longest_turn: usize,
+    /// If set, storage operations run and complete one at a time.
+    pub(super) serial: Option<SerialDisk>,
+    /// Whether effects are taken with `poll_output`, so that the broker assembles the journal's records.
+    pub(super) polls_outputs: bool,
+}
+
+/// The operations of a broker that can die between any two of them.
+#[derive(Default)]
+pub(super) struct SerialDisk {
+    /// With the disk's tick at their submission.
+    waiting: VecDeque<(u64, StorageOp)>,
+    /// How many operations may still be performed before the machine dies.
+    pub(super) budget: u64,
+    /// Whether only the metadata log gets through to the disk.
+    pub(super) is_stalled: bool,
+}
+
+impl SerialDisk {
+    fn perform_next(&mut self, disk: &mut Disk) -> Option<Completion> {
+        let may_run = |(_, op): &(u64, StorageOp)| !self.is_stalled || op.id.owner == RAFT;
+        let next = self.waiting.iter().position(may_run)?;
+        self.budget = self.budget.checked_sub(1)?;
+
+        let (submitted, op) = self.waiting.remove(next)?;
+        let result = disk.perform(&op.op, submitted);
+        Some(Completion { id: op.id, result })
+    }
 }
 
 impl Input {
@@ -79,7 +105,35 @@ impl Host {
     }
 
     pub(in crate::broker) fn start_planted(
+        disk: Disk,
+        seed: u8,
+        properties: &[(&str, &str)],
+        planted: PlantedSet,
+    ) -> Self {
+        Self::start_on(disk, None, seed, properties, planted)
+    }
+
+    /// Starts a broker that dies after `budget` storage operations.
+    pub(super) fn start_serial(
+        disk: Disk,
+        seed: u8,
+        budget: u64,
+        properties: &[(&str, &str)],
+    ) -> Self {
+        let serial = SerialDisk {
+            budget,
+            ..SerialDisk::default()
+        };
+        Self::start_on(disk, Some(serial), seed, properties, PlantedSet::NONE)
+    }
+
+    pub(super) fn serial(&mut self) -> &mut SerialDisk {
+        self.serial.as_mut().expect("started with `start_serial`")
+    }
+
+    fn start_on(
         mut disk: Disk,
+        serial: Option<SerialDisk>,
         seed: u8,
         properties: &[(&str, &str)],
         planted: PlantedSet,
@@ -103,6 +157,8 @@ impl Host {
             sync_rounds: 0,
             held: None,
             longest_turn: 0,
+            serial,
+            polls_outputs: false,
         };
         host.drain();
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5000));
@@ -143,39 +199,60 @@ impl Host {
         count
     }
 
+    /// Store requests and the schema registry's outcomes stay in the broker, for the tests that look at them.
+    fn poll_effect(&mut self) -> Option<Effect> {
+        if self.polls_outputs || self.broker.outputs.is_empty() {
+            return self.broker.poll_output().map(Effect::from);
+        }
+        Some(self.broker.poll_effect()?.assemble(&mut Default::default()))
+    }
+
     /// Performs all outputs; fsyncs run together, once nothing else is left.
     fn drain(&mut self) {
         let mut syncs = Vec::new();
         let mut sent = VecDeque::new();
         loop {
             let mut done = Vec::new();
-            while let Some(output) = self.broker.poll_output() {
-                match output {
-                    Output::Storage(op) if matches!(op.op, FileOp::Sync { .. }) => {
+            while let Some(effect) = self.poll_effect() {
+                match effect {
+                    Effect::Storage(op) if let Some(serial) = &mut self.serial => {
+                        serial.waiting.push_back((self.disk.tick, op))
+                    }
+                    Effect::Storage(op) if matches!(op.op, FileOp::Sync { .. }) => {
                         let result = self.disk.run(op.op);
                         syncs.push(Completion { id: op.id, result });
                     }
-                    Output::Storage(op) => {
+                    Effect::Storage(op) => {
                         let is_read = matches!(op.op, FileOp::Read { .. });
                         let result = self.disk.run(op.op);
                         let held = self.held.as_mut().filter(|_| is_read);
                         held.unwrap_or(&mut done)
                             .push(Completion { id: op.id, result });
                     }
-                    Output::Send { connection, frame } => {
+                    Effect::Send { connection, frame } => {
                         let bytes = self.disk.bytes(frame);
                         self.sent.push_back(bytes);
                         sent.extend((!self.is_congested).then_some(connection));
                     }
-                    Output::Event(event) => self.events.push(event),
-                    Output::Stopped => self.stopped = true,
-                    Output::Close { connection } => self.closed.push(connection),
+                    Effect::Event(event) => self.events.push(event),
+                    Effect::Stopped => self.stopped = true,
+                    Effect::Close { connection } => self.closed.push(connection),
                     // The test plays the other brokers, which never respond.
-                    Output::Dial { .. }
-                    | Output::LimitConnections { .. }
-                    | Output::PauseReading { .. }
-                    | Output::ResumeReading { .. } => {}
+                    Effect::Dial { .. }
+                    | Effect::LimitConnections { .. }
+                    | Effect::PauseReading { .. }
+                    | Effect::ResumeReading { .. } => {}
+                    other => panic!("no test expects {other:?}"),
                 }
+            }
+
+            if let Some(completion) = self
+                .serial
+                .as_mut()
+                .and_then(|it| it.perform_next(&mut self.disk))
+            {
+                self.turn(Input::Storage(completion));
+                continue;
             }
             if done.is_empty() {
                 if let Some(connection) = sent.pop_front() {

@@ -1,7 +1,6 @@
 //! The schema registry of real nodes, through its REST API.
 
 mod access;
-mod client;
 mod compatibility;
 mod limits;
 mod serializers;
@@ -11,20 +10,10 @@ mod subjects;
 use seedlog_test_support::{
     broker::{Process, Site},
     paths::temp_dir,
+    schemas::{self as client, Client, ON, start},
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use self::client::Client;
-
-const ON: &str = "seedlog.schema.registry.listener=127.0.0.1:0\n";
-
-/// Starts a single node, which runs until the first value is dropped.
-fn start() -> ((Process, TempDir), Client<'static>) {
-    let dir = temp_dir();
-    let site = Site::standalone(dir.path(), ON);
-    ((site.start(), dir), Client::of(&site))
-}
 
 /// Returns the request body for an Avro record with one field.
 fn record(name: &str, field: &str, kind: &str) -> Value {

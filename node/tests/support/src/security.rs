@@ -19,7 +19,10 @@ use rustls::{
 };
 use tempfile::{NamedTempFile, TempDir};
 
-use crate::paths;
+use crate::{
+    broker::{Site, free_ports},
+    paths,
+};
 
 /// The password of every test user and store.
 pub const PASSWORD: &str = "hunter2-secret";
@@ -218,4 +221,28 @@ pub fn login(mechanism: &str, user: &str, password: &str) -> String {
         "sasl.mechanism={mechanism}\nsasl.jaas.config={}\n",
         jaas(mechanism, user, password, "")
     )
+}
+
+/// A node with a plaintext listener, and one with this security protocol, whose address it returns.
+/// A node whose listener `SECURE` is at the returned address, beside a plaintext one.
+pub fn secured_site(files: &Certificates, protocol: &str, more: &str) -> (Site, SocketAddr) {
+    let [plain, secure] = free_ports();
+    let settings = format!(
+        "node.id=1\nlisteners=PLAINTEXT://{plain},SECURE://{secure}\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,SECURE:{protocol}\n\
+         sasl.enabled.mechanisms=SCRAM-SHA-512\nseedlog.scram.initial.users=SCRAM-SHA-512=[name=alice,password={PASSWORD}]\n{}{}{more}",
+        files.key_store("node"),
+        files.trust_store("ca")
+    );
+    (
+        Site::with(&files.directory().join("node"), plain, &settings),
+        secure,
+    )
+}
+
+#[track_caller]
+pub fn assert_rejected(result: Result<String, String>, cause: &str) {
+    assert!(
+        result.as_ref().is_err_and(|error| error.contains(cause)),
+        "expected {cause}: {result:?}"
+    );
 }

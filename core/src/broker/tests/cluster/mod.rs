@@ -2,13 +2,14 @@
 
 mod basics;
 
-use crate::test_requests::{creatable_topic, create_topics_request, metadata_topic};
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::single::{Disk, counted_turn, produce_request};
-use super::*;
+use super::{
+    single::{Disk, counted_turn, produce_request},
+    *,
+};
 use crate::{
     ids::{ConnectionId, NodeId, Uuid},
     planted::PlantedSet,
@@ -17,6 +18,7 @@ use crate::{
         messages::{CreateTopicsResponseData, MetadataRequestData, MetadataResponseData},
     },
     storage::{Completion, Frame},
+    test_requests::{creatable_topic, create_topics_request, metadata_topic},
     time::Timestamp,
 };
 
@@ -320,6 +322,8 @@ impl Net {
     pub(super) fn run(&mut self, millis: u64, mut done: impl FnMut(&Self) -> bool) -> bool {
         let end = self.now.instant.plus_millis(millis);
         let (mut since, mut turns) = (self.now.instant, 0);
+        // Only a node that is fed changes, and unoptimised code is slow to compute a deadline.
+        let mut deadlines = Vec::from_iter(self.nodes.iter().map(TestNode::deadline));
         loop {
             turns = if since == self.now.instant {
                 turns + 1
@@ -336,7 +340,7 @@ impl Net {
                 return true;
             }
             let packet = self.parcels.iter().map(|packet| self.arrival(packet)).min();
-            let due = self.nodes.iter().filter_map(TestNode::deadline).min();
+            let due = deadlines.iter().flatten().min().copied();
             let next = packet.into_iter().chain(due).min().unwrap_or(end).min(end);
             if next > self.now.instant {
                 let passed = next.since(self.now.instant).as_millis();
@@ -355,13 +359,14 @@ impl Net {
                 let packet = self.parcels.remove(at);
                 if self.nodes[packet.to].incarnation == packet.incarnation {
                     self.feed(packet.to, packet.input);
+                    deadlines[packet.to] = self.nodes[packet.to].deadline();
                 }
                 continue;
             }
-            for at in 0..self.nodes.len() {
-                let deadline = self.nodes[at].deadline();
+            for (at, deadline) in deadlines.iter_mut().enumerate() {
                 if deadline.is_some_and(|deadline| deadline <= self.now.instant) {
                     self.feed(at, Input::Timeout);
+                    *deadline = self.nodes[at].deadline();
                 }
             }
         }

@@ -1,24 +1,36 @@
 //! An HTTP client that is independent of the product's, and runs tables of requests.
 
+#![expect(
+    clippy::unwrap_used,
+    reason = "an error in a helper should fail the calling test"
+)]
+
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
 
-use seedlog_test_support::{broker::Site, features::eventually, security::Certificates};
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
-#[derive(Clone)]
-pub(super) struct Client<'a> {
-    pub(super) address: SocketAddr,
-    pub(super) tls: Option<&'a Certificates>,
+use crate::{
+    broker::{Process, Site},
+    features::eventually,
+    paths::temp_dir,
+    security::Certificates,
+};
+
+#[derive(Clone, Debug)]
+pub struct Client<'a> {
+    pub address: SocketAddr,
+    pub tls: Option<&'a Certificates>,
     headers: String,
 }
 
 impl Client<'_> {
     /// Takes the address from the log of the node's last start.
-    pub(super) fn of(site: &Site) -> Self {
+    pub fn of(site: &Site) -> Self {
         let address = eventually("the registry's address", || {
             let log = site.read_log();
             let (_, rest) = log.rsplit_once("schema registry started address=")?;
@@ -31,7 +43,7 @@ impl Client<'_> {
         }
     }
 
-    pub(super) fn with_header(&self, header: &str) -> Self {
+    pub fn with_header(&self, header: &str) -> Self {
         Self {
             headers: format!("{}{header}\r\n", self.headers),
             ..self.clone()
@@ -39,7 +51,7 @@ impl Client<'_> {
     }
 
     /// Sends text on a new connection, and reads until the server closes it.
-    pub(super) fn send(&self, request: &str) -> String {
+    pub fn send(&self, request: &str) -> String {
         fn exchange(mut stream: impl Read + Write, request: &str) -> String {
             stream.write_all(request.as_bytes()).unwrap();
             let mut response = Vec::new();
@@ -60,7 +72,7 @@ impl Client<'_> {
     /// Sends `METHOD PATH [BODY]`, and returns the response's body after checking it against the HTTP status.
     ///
     /// The body `int` is short for that Avro schema, and `int@7` adds the id 7.
-    pub(super) fn call(&self, request: &str) -> Value {
+    pub fn call(&self, request: &str) -> Value {
         let (method, rest) = request.split_once(' ').unwrap();
         let (path, body) = rest.split_once(' ').unwrap_or((rest, ""));
         let body = if body.starts_with(char::is_alphabetic) {
@@ -86,7 +98,7 @@ impl Client<'_> {
 
     /// Runs lines of `REQUEST => RESPONSE`. A response is JSON, `ok`, `id N`, or `error CODE [PART OF THE MESSAGE]`.
     #[track_caller]
-    pub(super) fn check(&self, table: &str) {
+    pub fn check(&self, table: &str) {
         let mut failures = Vec::new();
         for line in table.lines().map(str::trim) {
             let (request, expected) = line.split_once(" => ").unwrap();
@@ -113,4 +125,13 @@ fn is_expected(response: &Value, expected: &str) -> bool {
         }
         _ => *response == parse(expected),
     }
+}
+
+pub const ON: &str = "seedlog.schema.registry.listener=127.0.0.1:0\n";
+
+/// Starts a single node, which runs until the first value is dropped.
+pub fn start() -> ((Process, TempDir), Client<'static>) {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), ON);
+    ((site.start(), dir), Client::of(&site))
 }

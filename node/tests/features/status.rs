@@ -1,9 +1,9 @@
 //! Each node's release and feature level, as an operator reads them.
 
-use seedlog_test_support::{broker::http, linking::Side, paths::temp_dir, trio::Trio};
+use seedlog_test_support::{
+    broker::http, linking::Side, paths::temp_dir, running::wait_until, trio::Trio,
+};
 use serde_json::{Value, json};
-
-use crate::running::wait_until;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -4,10 +4,10 @@ use std::{io::Write as _, thread, time::Duration};
 
 use seedlog_test_support::{
     paths::temp_dir,
+    running::Running,
+    shell::{column, errors, numbers, run},
     trio::{PARTITIONS, TOPIC, Trio},
 };
-
-use crate::{errors, groups::column, numbers, run, running::Running};
 
 const LINES: usize = 4_000;
 

@@ -1,5 +1,10 @@
 //! Runs a command in the background of a test.
 
+#![expect(
+    clippy::unwrap_used,
+    reason = "an error in a helper should fail the calling test"
+)]
+
 use std::{
     io::{BufRead as _, BufReader},
     process::{Child, Stdio},
@@ -10,15 +15,16 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::command;
+use crate::shell::command;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Killed when dropped.
-pub(crate) struct Running(pub(crate) Child);
+#[derive(Debug)]
+pub struct Running(pub Child);
 
 impl Running {
-    pub(crate) fn start(address: &str, line: &str) -> Self {
+    pub fn start(address: &str, line: &str) -> Self {
         Self(
             command(address, line)
                 .arg("--quiet")
@@ -29,7 +35,7 @@ impl Running {
     }
 
     /// Starts to read standard output.
-    pub(crate) fn lines(&mut self) -> Lines {
+    pub fn lines(&mut self) -> Lines {
         let (sender, lines) = channel();
         let output = BufReader::new(self.0.stdout.take().unwrap());
         thread::spawn(move || {
@@ -40,12 +46,12 @@ impl Running {
         Lines(lines)
     }
 
-    pub(crate) fn stop(&mut self, signal: Signal) -> Option<i32> {
+    pub fn stop(&mut self, signal: Signal) -> Option<i32> {
         kill_process(Pid::from_child(&self.0), signal).unwrap();
         self.status()
     }
 
-    pub(crate) fn status(&mut self) -> Option<i32> {
+    pub fn status(&mut self) -> Option<i32> {
         wait_until("the command exits", || self.0.try_wait().unwrap().is_some());
         self.0.wait().unwrap().code()
     }
@@ -58,22 +64,23 @@ impl Drop for Running {
     }
 }
 
-pub(crate) struct Lines(Receiver<String>);
+#[derive(Debug)]
+pub struct Lines(Receiver<String>);
 
 impl Lines {
-    pub(crate) fn take(&self, count: usize) -> String {
+    pub fn take(&self, count: usize) -> String {
         (0..count)
             .map(|_| self.0.recv_timeout(TIMEOUT).unwrap() + "\n")
             .collect()
     }
 
     /// Returns the remaining lines of a command that has exited.
-    pub(crate) fn rest(self) -> Vec<String> {
+    pub fn rest(self) -> Vec<String> {
         self.0.into_iter().collect()
     }
 }
 
-pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");
