@@ -49,6 +49,7 @@ pub mod controller;
 mod coordinator;
 mod deadline;
 mod deletion;
+mod effect;
 pub mod event;
 mod fnv;
 #[doc(hidden)]

@@ -51,8 +51,10 @@ mod tiering;
 use std::collections::VecDeque;
 
 pub use probe::{PROBE_VERSION, PartitionProbe, Probe, QuorumProbe};
-use rand_chacha::ChaCha12Rng;
-use rand_chacha::rand_core::{Rng, SeedableRng};
+use rand_chacha::{
+    ChaCha12Rng,
+    rand_core::{Rng, SeedableRng},
+};
 pub use status::{LimitUsage, ReplicaStatus, ShareStatus, Status};
 
 #[doc(hidden)]
@@ -64,13 +66,16 @@ pub use self::{
 use self::{
     coordinating::Coordinators, outbound::Outbound, peer_logins::PeerLogins, stopping::Stopping,
 };
-pub use crate::boundary::{BrokerConfig, Effect, Identity, Listener, Voter};
-pub use crate::coordinator::{GroupSummary, SharePartitionSummary};
 #[doc(hidden)]
 pub use crate::frontend::ConnectionRates;
-pub use crate::frontend::{CheckedFrame, Prevalidation};
-pub use crate::replica_manager::ScrubTotals;
-pub use crate::share::ShareTotals;
+pub use crate::{
+    boundary::{BrokerConfig, Identity, Listener, Voter},
+    coordinator::{GroupSummary, SharePartitionSummary},
+    effect::Effect,
+    frontend::{CheckedFrame, Prevalidation},
+    replica_manager::ScrubTotals,
+    share::ShareTotals,
+};
 use crate::{
     capacity::LongWaits,
     cluster::{Cluster, Tracked, agreement},

@@ -15,8 +15,8 @@ use rand_chacha::ChaCha12Rng;
 
 use super::{Call, Frontend, RequestToken, Services, stored_access::StoredAccess};
 use crate::{
-    boundary::Effect,
     config::StaticConfig,
+    effect::Effect,
     event::Event,
     forwarding::Principal,
     ids::ConnectionId,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::{
     Frontend, RequestToken, Services, connection::LARGE_BYTES, fetch, response_queue::Waiter,
 };
-use crate::{boundary::Effect, ids::ConnectionId, storage::Frame, time::Instant};
+use crate::{effect::Effect, ids::ConnectionId, storage::Frame, time::Instant};
 
 impl Frontend {
     /// Continues the requests whose turn has come.

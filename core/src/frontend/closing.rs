@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::{Frontend, RequestToken, share::ClosedBy};
 use crate::{
-    boundary::Effect,
+    effect::Effect,
     event::Event,
     ids::ConnectionId,
     protocol::{DecodeLimits, Listener, RequestBody, decode_request},

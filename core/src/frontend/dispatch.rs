@@ -12,12 +12,12 @@ use super::{
     producer_ids, quorum, share, topic_partitions, verification,
 };
 use crate::{
-    boundary::Effect,
     controller::{
         AnyRequest, ControllerRequest, PlacementRequest, VoterRequest,
         decide::credentials::describe_credentials,
     },
     coordinator::CoordinatorKind,
+    effect::Effect,
     protocol::{
         RequestBody,
         private::{

@@ -5,7 +5,6 @@
 
 use super::{Call, Frontend, RequestContext, Services, metadata::text};
 use crate::{
-    boundary::Effect,
     cluster::{Cluster, ReplyTo},
     controller::{
         AnyReply, Capability, ControllerReply, ControllerRequest,
@@ -15,6 +14,7 @@ use crate::{
         },
     },
     coordinator::partition_for,
+    effect::Effect,
     event::Event,
     ids::ConnectionId,
     protocol::{

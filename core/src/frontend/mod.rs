@@ -9,10 +9,11 @@ use bytes::Bytes;
 
 use crate::{
     acl::Authorizer,
-    boundary::{self, Effect},
+    boundary::{self},
     config::{MemoryBudget, StaticConfig},
     coordinator::{CoordinatorKind, CoordinatorRequest, VerificationGuard},
     deadline::earliest,
+    effect::Effect,
     forwarding::{self, ENVELOPE, Principal},
     id_ranges,
     ids::ConnectionId,
@@ -66,6 +67,15 @@ mod stored_access;
 mod topic_partitions;
 mod verification;
 
+pub(crate) use authentication::Authenticator;
+pub(crate) use checked_frame::RequestFrame;
+pub use checked_frame::{CheckedFrame, Prevalidation};
+pub use connection::{Budget, Connections};
+pub(crate) use log_dirs::VolumeSize;
+pub use quotas::ConnectionRates;
+pub(crate) use services::{Services, TopicRef};
+pub(crate) use session_ids::SessionIds;
+
 use self::{
     connection::LARGE_BYTES,
     fetch::PartitionUpdate,
@@ -76,14 +86,6 @@ use self::{
 };
 pub use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
-pub(crate) use authentication::Authenticator;
-pub(crate) use checked_frame::RequestFrame;
-pub use checked_frame::{CheckedFrame, Prevalidation};
-pub use connection::{Budget, Connections};
-pub(crate) use log_dirs::VolumeSize;
-pub use quotas::ConnectionRates;
-pub(crate) use services::{Services, TopicRef};
-pub(crate) use session_ids::SessionIds;
 
 /// All connections and their requests in progress.
 #[derive(Debug)]

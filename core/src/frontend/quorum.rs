@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::{Call, Decoded, Frontend, RequestContext, RequestToken, Services, Step};
 use crate::{
-    boundary::Effect,
+    effect::Effect,
     forwarding,
     ids::ConnectionId,
     protocol::{

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use crate::{
-    boundary::Effect,
     cluster::{Cluster, Tracked},
     controller::image::{MetadataImage, TopicImage},
+    effect::Effect,
     ids::{Epoch, NodeId, Uuid},
     logdir::{ClosedSizes, LogStarts},
     mirror::Mirrors,

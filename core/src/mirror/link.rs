@@ -13,7 +13,6 @@ use super::{
     syncer::Syncer,
 };
 use crate::{
-    boundary::Effect,
     capacity::Capacity,
     client::{Address, ClientConfig, ClientInput, ClientOutput, source::SourceClient},
     config::broker_keys,
@@ -21,6 +20,7 @@ use crate::{
         image::MetadataImage,
         records::{LinkExclusionsV1, LinkV1},
     },
+    effect::Effect,
     ids::ConnectionId,
     log::{FetchSlice, ReadId},
     planted::PlantedSet,

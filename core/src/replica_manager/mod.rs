@@ -32,11 +32,11 @@ pub(crate) use self::{
 };
 use crate::{
     batch::Batch,
-    boundary::Effect,
     cluster::Cluster,
     config::{MemoryBudget, broker_keys, topic_keys},
     controller::records::Record,
     deadline::earliest,
+    effect::Effect,
     event::Event,
     ids::{Epoch, NodeId, Offset},
     log::{ReadId, ReadOutcome, ReadRequest},

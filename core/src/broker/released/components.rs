@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Output;
 use crate::{
     batch::Batch,
-    boundary::Effect,
+    effect::Effect,
     frontend::{Connections, RequestToken},
     ids::ConnectionId,
     log::{AppendError, LogContext},

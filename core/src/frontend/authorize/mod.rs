@@ -24,7 +24,7 @@ pub(super) use self::{
 };
 use super::{Call, Decoded, Frontend, Services, fetch, opening::is_acks_zero, quotas};
 use crate::{
-    boundary::Effect,
+    effect::Effect,
     protocol::{ApiKey, ErrorCode, Listener, RequestBody, ResponseBody},
 };
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::{Connections, is_produce, produces::Held, state::Stream};
-use crate::{boundary::Effect, ids::ConnectionId};
+use crate::{effect::Effect, ids::ConnectionId};
 
 impl Connections {
     /// Removes a connection and drops its pending requests.

@@ -27,9 +27,9 @@ use self::{
 };
 use super::{RequestFrame, authentication::Session};
 use crate::{
-    boundary::Effect,
     capacity::Capacity,
     config::MemoryBudget,
+    effect::Effect,
     ids::{ConnectionId, NodeId},
     planted::{Planted, PlantedSet},
     request::RequestToken,

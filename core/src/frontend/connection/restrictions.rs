@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::{Connections, state::Connection};
 use crate::{
-    boundary::Effect,
     controller::image::{MetadataImage, QuotaKey},
+    effect::Effect,
     frontend::{
         authorize::ResponseFilter,
         quotas::{Mutations, Quota},

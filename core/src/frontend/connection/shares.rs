@@ -7,7 +7,7 @@ use super::{
     memory::{Class, Pinned},
 };
 use crate::{
-    boundary::Effect,
+    effect::Effect,
     event::Event,
     frontend::response_queue::ResponseQueue,
     ids::{ConnectionId, NodeId},

@@ -14,9 +14,9 @@ use self::buckets::Buckets;
 pub(super) use self::{buckets::Quota, mutations::Mutations};
 use super::{Call, Frontend, RequestContext, Services, fetch::may_replicate};
 use crate::{
-    boundary::Effect,
     config::{StaticConfig, broker_keys},
     controller::image::{MetadataImage, QuotaKey},
+    effect::Effect,
     ids::ConnectionId,
     protocol::private::CoordinatorClientId,
     time::Instant,

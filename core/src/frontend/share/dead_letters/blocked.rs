@@ -2,8 +2,8 @@
 
 use super::Table;
 use crate::{
-    boundary::Effect,
     cluster::Source,
+    effect::Effect,
     event::Event,
     frontend::Services,
     protocol::health::{Condition, ConditionKind},

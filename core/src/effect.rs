@@ -1,8 +1,5 @@
-//! What the broker's components need of its boundary: the configuration, and the effects that they queue for the driver.
+//! The effects that the broker's components queue for the driver.
 
-mod config;
-
-pub use self::config::{BrokerConfig, Identity, Listener, Voter};
 use crate::{
     event::Event,
     ids::ConnectionId,
