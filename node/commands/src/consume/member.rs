@@ -74,7 +74,7 @@ pub(super) async fn run(
     };
     let closed = member.close().await;
     let failed = u64::from(member.undecoded.is_some());
-    args.tally.records.set(member.writer.written + failed);
+    args.tally.set_records(member.writer.written + failed);
     args.summarize(member.writer.written);
     if member.is_incompatible && Queries::new(&args.bootstrap)?.is_share_group(group).await {
         return Err(member.error("it is a share group; read it with --share-group"));
@@ -201,7 +201,7 @@ impl Member<'_> {
         if self.progress_at.elapsed() < Duration::from_millis(timeout_ms) {
             return None;
         }
-        self.args.tally.has_timed_out.set(true);
+        self.args.tally.on_timeout();
         Some(match &self.phase {
             Phase::Reading(partitions) if partitions.is_empty() => Ok(()),
             Phase::Reading(partitions) => Err(unread(partitions)),

@@ -6,10 +6,10 @@ mod share;
 mod writer;
 
 use std::{
-    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     io::{self, BufWriter, StdoutLock, Write},
     process::ExitCode,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -127,12 +127,30 @@ pub struct ConsoleConsumer {
     pub skips_checksums: bool,
 }
 
-/// What a run has done, also if it fails.
+/// What a run has done, also if it fails. It is part of the parsed command line, which was released as `Sync`.
 #[derive(Debug, Default)]
 pub struct Tally {
     /// Includes a record that could not be formatted.
-    pub records: Cell<u64>,
-    pub has_timed_out: Cell<bool>,
+    records: AtomicU64,
+    has_timed_out: AtomicBool,
+}
+
+impl Tally {
+    pub fn records(&self) -> u64 {
+        self.records.load(Ordering::Relaxed)
+    }
+
+    pub fn has_timed_out(&self) -> bool {
+        self.has_timed_out.load(Ordering::Relaxed)
+    }
+
+    pub fn on_timeout(&self) {
+        self.has_timed_out.store(true, Ordering::Relaxed);
+    }
+
+    fn set_records(&self, count: u64) {
+        self.records.store(count, Ordering::Relaxed);
+    }
 }
 
 /// The value of `--offset`.
@@ -319,7 +337,7 @@ impl Work<'_> {
                 // Available records come first; the output is flushed only when there are none.
                 driver_event = self.driver.next() => driver_event,
                 () = idle(self.last_record_at, self.timeout) => {
-                    self.args.tally.has_timed_out.set(true);
+                    self.args.tally.on_timeout();
                     let mut topics = self.args.topics().into_iter();
                     if let Some(topic) = topics.find(|topic| self.driver.machine().is_gone(topic)) {
                         ended = Err(CommandError::Deleted { topic });
@@ -376,7 +394,7 @@ impl Work<'_> {
             if self.left == 0 {
                 break;
             }
-            self.args.tally.records.set(self.read + 1);
+            self.args.tally.set_records(self.read + 1);
             self.format.write(&mut self.out, batch, record)?;
             self.left -= 1;
             self.read += 1;

@@ -4,7 +4,7 @@ use std::{io, process::ExitCode};
 
 use seedlog_commands::{
     bootstrap::{CommandError, block_on},
-    consume::{ConsoleConsumer, ConsumeArgs, Tally, consume},
+    consume::{ConsoleConsumer, ConsumeArgs, consume},
     interrupts::Interrupts,
     java,
     output::{print, print_error, print_note},
@@ -222,7 +222,7 @@ async fn read(
         names = names => names.map_err(io::Error::other)??,
     };
     if args.topics.is_empty() {
-        args.tally.has_timed_out.set(true);
+        args.tally.on_timeout();
         return Ok(ExitCode::SUCCESS);
     }
     Ok(consume(args).await?)
@@ -231,11 +231,8 @@ async fn read(
 /// Prints the lines with which Kafka's tool ends. Scripts take the count from the last one.
 fn report(ended: Result<ExitCode, ToolError>, args: &ConsumeArgs) -> ExitCode {
     const TERMINATING: &str = "ERROR Error processing message, terminating consumer process:";
-    let Tally {
-        records,
-        has_timed_out,
-    } = &args.tally;
-    if has_timed_out.get() {
+    let tally = &args.tally;
+    if tally.has_timed_out() {
         print_note(TERMINATING);
         print_note(format_args!("{}TimeoutException", java::ERRORS));
     }
@@ -248,7 +245,7 @@ fn report(ended: Result<ExitCode, ToolError>, args: &ConsumeArgs) -> ExitCode {
         }
         error => {
             let text = args.bootstrap.explain_denial(error, "Read");
-            if !has_timed_out.get() {
+            if !tally.has_timed_out() {
                 print_note(TERMINATING);
             }
             if let Some((_, exception)) = EXCEPTIONS.iter().find(|it| text.contains(it.0)) {
@@ -260,7 +257,7 @@ fn report(ended: Result<ExitCode, ToolError>, args: &ConsumeArgs) -> ExitCode {
     });
     print_note(format_args!(
         "Processed a total of {} messages",
-        records.get()
+        tally.records()
     ));
     status
 }
