@@ -12,7 +12,6 @@ use super::{
     security::{SecurityName, redacted},
     setting::{BrokerSetting, Value},
     synonyms::{broker_config_group, topic_synonyms},
-    topic_keys,
     topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},
     validation::validate_broker_values,
 };
@@ -314,7 +313,7 @@ fn findings(values: &OverrideMap) -> Vec<Finding> {
         findings.push(Finding::FlushRuleReplicated { value });
     }
     if let (Some(min), Some(factor)) = (
-        number(values, topic_keys::MIN_INSYNC_REPLICAS.name()),
+        number(values, broker_keys::MIN_INSYNC_REPLICAS.name()),
         number(values, broker_keys::DEFAULT_REPLICATION_FACTOR.name()),
     ) && min > factor
     {

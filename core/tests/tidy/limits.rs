@@ -106,6 +106,11 @@ pub(crate) const RELEASED_BOUNDARY: &[(&str, &str)] = &[
     ("Output::Stopped", "Effect"),
     ("CompressedProduce", "CheckedFrame"),
     ("handle_prevalidated", "Call::CheckedFrame"),
+    ("broker.on_fsync_progress", "Call::FsyncProgress"),
+    ("broker.on_store_result", "Call::Store"),
+    ("broker.on_peer_certificate", "Call::PeerCertificate"),
+    ("broker.set_token_keys", "Call::TokenKeys"),
+    ("set_volume", "Call::Volume"),
     ("next_entry", "next_item"),
 ];
 

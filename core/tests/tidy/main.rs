@@ -223,7 +223,8 @@ fn only_the_wrappers_use_the_released_boundary() {
         let code = source.code().take_while(|(_, line)| *line != "mod tests {");
         for (number, line) in code {
             for (old, new) in limits::RELEASED_BOUNDARY {
-                if names(line, old) && !line.contains("released::") {
+                if names(line, old) && !line.contains("released::") && !line.starts_with("pub use ")
+                {
                     faults.add(
                         name,
                         number,

@@ -8,7 +8,7 @@ use std::{
 
 use seedlog_core::{
     broker::{BrokerConfig, Identity},
-    config::{MemoryBudget, StaticConfig},
+    config::{MemoryBudget, StaticConfig, broker_keys},
     event::Event,
     ids::Uuid,
     time::Now,
@@ -147,7 +147,7 @@ pub(crate) fn run_bound<M: Core + 'static>(
         );
     }
     if config.log_dirs.iter().any(|dir| ignores_case(dir)) {
-        let name = "seedlog.log.dir.ignores.case".to_owned();
+        let name = broker_keys::SEEDLOG_LOG_DIR_IGNORES_CASE.name().to_owned();
         broker_config.properties.insert(name, "true".to_owned());
     }
     let identity = draw_identity().map_err(StartError::Random)?;
@@ -191,8 +191,12 @@ fn limit_journal(config: &mut BrokerConfig, files_max: usize, volume: Option<Spa
     // Retention cannot free the journal's space.
     let bytes = volume.map_or(u64::MAX, |volume| volume.size / 32);
     for (name, default, limit) in [
-        ("seedlog.journal.max.partitions", 1024, partitions),
-        ("seedlog.journal.bytes", 64 << 20, bytes),
+        (
+            broker_keys::SEEDLOG_JOURNAL_MAX_PARTITIONS.name(),
+            1024,
+            partitions,
+        ),
+        (broker_keys::SEEDLOG_JOURNAL_BYTES.name(), 64 << 20, bytes),
     ] {
         if limit < default {
             let setting = config.properties.entry(name.to_owned());
@@ -205,7 +209,7 @@ fn limit_journal(config: &mut BrokerConfig, files_max: usize, volume: Option<Spa
 ///
 /// The core gets the result as a setting, so a recording replays on any machine.
 fn limit_memory(config: &mut BrokerConfig, limits: &mut Limits, memory_limit: u64) {
-    const NAME: &str = "seedlog.memory.budget.bytes";
+    const NAME: &str = broker_keys::SEEDLOG_MEMORY_BUDGET_BYTES.name();
     let budget = (memory_limit / 4).max(1 << 20);
     if budget >= 256 << 20 || config.properties.contains_key(NAME) {
         return;

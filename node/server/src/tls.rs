@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use rustls::{ServerConfig, ServerConnection};
 use seedlog_core::{
     broker::BrokerConfig,
-    config::OverrideMap,
+    config::{OverrideMap, broker_keys},
     protocol::Listener,
     security::{SecurityProtocol, listener_setting, uses_bearer_tokens},
 };
@@ -17,8 +17,7 @@ use seedlog_net::tls::{NO_SYSTEM_CA, PrincipalMapper, Reloading, Threads, server
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
-use crate::client::LinkFiles;
-use crate::oidc::Issuer;
+use crate::{client::LinkFiles, oidc::Issuer};
 
 /// The server side of one listener.
 #[derive(Debug)]
@@ -30,14 +29,18 @@ pub(crate) struct Acceptor {
 
 impl Acceptor {
     fn load(properties: &OverrideMap, listener: &str) -> Result<Self, String> {
-        let rules = listener_setting(properties, listener, "ssl.principal.mapping.rules")
-            .unwrap_or("DEFAULT");
+        let rules = listener_setting(
+            properties,
+            listener,
+            broker_keys::SSL_PRINCIPAL_MAPPING_RULES.name(),
+        )
+        .unwrap_or("DEFAULT");
         let mut rules = PrincipalMapper::parse(rules)
             .map_err(|error| format!("ssl.principal.mapping.rules: {error}"))?;
         let mut properties = properties.clone();
         if SecurityProtocol::of_listener(&properties, listener).uses_sasl() {
             // As in Kafka, only the listener's own setting makes SASL clients present a certificate, and it names no principal.
-            properties.remove("ssl.client.auth");
+            properties.remove(broker_keys::SSL_CLIENT_AUTH.name());
             rules = PrincipalMapper::parse("DEFAULT")?;
         }
         Ok(Self {

@@ -21,8 +21,8 @@ settings! {
     pub BROKER_ID: i64 = key("broker.id", Int, Some("-1"), Any, ReadOnly, "The older name of node.id; when both are set they must agree."),
     pub BROKER_RACK: Text = key("broker.rack", String, None, Any, ReadOnly, "The rack or zone of this broker; replicas are spread over racks."),
     pub BROKER_SESSION_TIMEOUT_MS: i64 = key("broker.session.timeout.ms", Int, Some("9000"), Any, ReadOnly, "How long the controller waits for a heartbeat before it fences a broker."),
-    known("client.quota.callback.class", Class, None, Any, ReadOnly),
-    known("config.providers", List, Some(""), AnyList { empty: true }, ClusterWide),
+    pub CLIENT_QUOTA_CALLBACK_CLASS: Text = known("client.quota.callback.class", Class, None, Any, ReadOnly),
+    pub CONFIG_PROVIDERS: Text = known("config.providers", List, Some(""), AnyList { empty: true }, ClusterWide),
     known("controlled.shutdown.enable", Boolean, Some("true"), Any, ReadOnly),
     pub CONTROLLER_LISTENER_NAMES: Text = key("controller.listener.names", List, None, AnyList { empty: false }, ReadOnly, "The listeners reserved for the controller quorum.").required(),
     known("controller.performance.always.log.threshold.ms", Long, Some("2000"), AtLeast(0), ReadOnly).internal(),
@@ -93,6 +93,6 @@ settings! {
     pub SEEDLOG_REPLICA_STALL_TIMEOUT_MS: i64 = key("seedlog.replica.stall.timeout.ms", Int, Some("1250"), AtLeast(0), ClusterWide, "How long one follower alone may hold writes back before it leaves the ISR; 0 leaves that to replica.lag.time.max.ms.").internal(),
     known("server.max.startup.time.ms", Long, Some("9223372036854775807"), AtLeast(0), ReadOnly).internal(),
     known("telemetry.max.bytes", Int, Some("1048576"), AtLeast(1), ReadOnly),
-    known("unstable.api.versions.enable", Boolean, Some("false"), Any, ReadOnly).internal(),
+    pub UNSTABLE_API_VERSIONS_ENABLE: bool = known("unstable.api.versions.enable", Boolean, Some("false"), Any, ReadOnly).internal(),
     known("unstable.feature.versions.enable", Boolean, Some("false"), Any, ReadOnly).internal(),
 }

@@ -103,7 +103,7 @@ settings! {
     known("producer.purgatory.purge.interval.requests", Int, Some("1000"), Any, ReadOnly),
     pub SEEDLOG_GROUP_STATE_MAX_BYTES: i64 = key("seedlog.group.state.max.bytes", Long, Some("268435456"), AtLeast(1_048_576), ClusterWide, "Estimated memory for the groups and offsets that a broker coordinates.").internal(),
     pub SEEDLOG_SCHEMA_REGISTRY_LISTENER: Text = key("seedlog.schema.registry.listener", String, None, Any, ReadOnly, "HOST:PORT of the schema registry's REST API. Set it on every node or on none.").internal(),
-    key("seedlog.schema.registry.security.listener", String, None, Any, ReadOnly, "The broker listener whose TLS settings, users and tokens the schema registry uses.").internal(),
+    pub SEEDLOG_SCHEMA_REGISTRY_SECURITY_LISTENER: Text = key("seedlog.schema.registry.security.listener", String, None, Any, ReadOnly, "The broker listener whose TLS settings, users and tokens the schema registry uses.").internal(),
     pub SEEDLOG_SCHEMA_REGISTRY_STATE_MAX_BYTES: i64 = key("seedlog.schema.registry.state.max.bytes", Long, Some("134217728"), AtLeast(1_048_576), ClusterWide, "Estimated memory for schemas, beyond which registrations are rejected.").internal(),
     pub SEEDLOG_TRANSACTION_STATE_MAX_BYTES: i64 = key("seedlog.transaction.state.max.bytes", Long, Some("268435456"), AtLeast(1_048_576), ClusterWide, "Estimated memory for a broker's transactional ids, beyond which the oldest idle ones expire early.").internal(),
     known("share.coordinator.append.linger.ms", Int, Some("-1"), AtLeast(-1), ReadOnly),

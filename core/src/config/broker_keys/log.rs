@@ -16,14 +16,14 @@ settings! {
     /// Sorted by name.
     pub(super) LOG_KEYS: OfBroker;
 
-    known("alter.config.policy.class.name", Class, None, Any, ReadOnly),
+    pub ALTER_CONFIG_POLICY_CLASS_NAME: Text = known("alter.config.policy.class.name", Class, None, Any, ReadOnly),
     pub AUTO_CREATE_TOPICS_ENABLE: bool = key("auto.create.topics.enable", Boolean, Some("true"), Any, ReadOnly, "Whether a Metadata request for an unknown topic creates it."),
     pub COMPRESSION_GZIP_LEVEL: i64 = key("compression.gzip.level", Int, Some("-1"), GzipLevel, ClusterWide, "The default of the topic config of the same name."),
     pub COMPRESSION_LZ4_LEVEL: i64 = key("compression.lz4.level", Int, Some("9"), Between(1, 17), ClusterWide, "The default of the topic config of the same name.").without_effect(),
     pub COMPRESSION_TYPE: Text = key("compression.type", String, Some("producer"), OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), ClusterWide, "The default of the topic config of the same name."),
     pub COMPRESSION_ZSTD_LEVEL: i64 = key("compression.zstd.level", Int, Some("3"), Between(-131_072, 22), ClusterWide, "The default of the topic config of the same name."),
     known("cordoned.log.dirs", List, Some(""), AnyList { empty: true }, PerBroker),
-    known("create.topic.policy.class.name", Class, None, Any, ReadOnly),
+    pub CREATE_TOPIC_POLICY_CLASS_NAME: Text = known("create.topic.policy.class.name", Class, None, Any, ReadOnly),
     pub DEFAULT_REPLICATION_FACTOR: i64 = key("default.replication.factor", Int, Some("1"), Any, ReadOnly, "Default replication factor of new topics.").keeps(KeepRule::Larger),
     pub DELETE_TOPIC_ENABLE: bool = key("delete.topic.enable", Boolean, Some("true"), Any, ReadOnly, "Whether topics can be deleted.").keeps(KeepRule::False),
     pub LOG_CLEANER_BACKOFF_MS: i64 = key("log.cleaner.backoff.ms", Long, Some("15000"), AtLeast(0), ClusterWide, "How often compacted logs are checked for cleaning."),

@@ -7,7 +7,7 @@ use crate::config::{
         key, known,
     },
     kind::ConfigType::{Boolean, Double, Int, Long, String},
-    setting::settings,
+    setting::{Text, settings},
 };
 
 settings! {
@@ -46,13 +46,13 @@ settings! {
     known("remote.log.storage.manager.impl.prefix", String, Some("rsm.config."), NonEmpty, ReadOnly),
     pub REMOTE_LOG_STORAGE_SYSTEM_ENABLE: bool = key("remote.log.storage.system.enable", Boolean, Some("false"), Any, ReadOnly, "Whether topics may use tiered storage. A broker also needs seedlog.remote.storage.url."),
     pub SEEDLOG_REMOTE_AUDIT_MAX_REQUESTS: i64 = key("seedlog.remote.audit.max.requests", Int, Some("64"), AtLeast(0), ClusterWide, "How many requests the audit of the store makes per remote.log.manager.task.interval.ms; 0 turns it off.").internal(),
-    key("seedlog.remote.storage.credentials.file", String, None, NonEmpty, ReadOnly, "An AWS shared credentials file, which replaces the AWS_* variables and may change at run time.").internal(),
-    key("seedlog.remote.storage.endpoint", String, None, NonEmpty, ReadOnly, "The URL of an S3-compatible server; by default AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or Amazon S3.").internal(),
-    key("seedlog.remote.storage.instance.role", Boolean, None, Any, ReadOnly, "Whether to ask the EC2 metadata service for credentials if there are no others; by default, if AWS_EC2_METADATA_SERVICE_ENDPOINT is set.").internal(),
-    key("seedlog.remote.storage.path.style", Boolean, None, Any, ReadOnly, "Whether the bucket is named in the path instead of the host; by default, if an endpoint is set.").internal(),
-    key("seedlog.remote.storage.region", String, None, NonEmpty, ReadOnly, "The region of the bucket; by default AWS_REGION, AWS_DEFAULT_REGION or us-east-1.").internal(),
+    pub SEEDLOG_REMOTE_STORAGE_CREDENTIALS_FILE: Text = key("seedlog.remote.storage.credentials.file", String, None, NonEmpty, ReadOnly, "An AWS shared credentials file, which replaces the AWS_* variables and may change at run time.").internal(),
+    pub SEEDLOG_REMOTE_STORAGE_ENDPOINT: Text = key("seedlog.remote.storage.endpoint", String, None, NonEmpty, ReadOnly, "The URL of an S3-compatible server; by default AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or Amazon S3.").internal(),
+    pub SEEDLOG_REMOTE_STORAGE_INSTANCE_ROLE: bool = key("seedlog.remote.storage.instance.role", Boolean, None, Any, ReadOnly, "Whether to ask the EC2 metadata service for credentials if there are no others; by default, if AWS_EC2_METADATA_SERVICE_ENDPOINT is set.").internal(),
+    pub SEEDLOG_REMOTE_STORAGE_PATH_STYLE: bool = key("seedlog.remote.storage.path.style", Boolean, None, Any, ReadOnly, "Whether the bucket is named in the path instead of the host; by default, if an endpoint is set.").internal(),
+    pub SEEDLOG_REMOTE_STORAGE_REGION: Text = key("seedlog.remote.storage.region", String, None, NonEmpty, ReadOnly, "The region of the bucket; by default AWS_REGION, AWS_DEFAULT_REGION or us-east-1.").internal(),
     pub SEEDLOG_REMOTE_STORAGE_TAKEOVER: i64 = key("seedlog.remote.storage.takeover", Long, None, AtLeast(-1), ClusterWide, "Voids the claims to the store up to this number, which status names. With -1, which a forced quorum sets, the cluster only reads the store.").internal(),
-    key("seedlog.remote.storage.url", String, None, NonEmpty, ReadOnly, "The object store of all brokers: s3://BUCKET/PREFIX or file:///DIRECTORY.").internal(),
+    pub SEEDLOG_REMOTE_STORAGE_URL: Text = key("seedlog.remote.storage.url", String, None, NonEmpty, ReadOnly, "The object store of all brokers: s3://BUCKET/PREFIX or file:///DIRECTORY.").internal(),
     pub SEEDLOG_REMOTE_SWEEP_INTERVAL_MS: i64 = key("seedlog.remote.sweep.interval.ms", Long, Some("3600000"), AtLeast(100), ReadOnly, "How often the store is listed to delete orphaned objects.").internal(),
     pub SEEDLOG_REMOTE_UPLOAD_MAX_WAIT_MS: i64 = key("seedlog.remote.upload.max.wait.ms", Long, Some("600000"), AtLeast(100), ReadOnly, "How long a stable record waits for its upload to start, if its segment has not rolled.").internal(),
 }

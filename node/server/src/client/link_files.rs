@@ -12,7 +12,7 @@ use std::{
 use seedlog_core::{
     broker::mirroring::DialledLink,
     client::{Address, ClientInput, ClientMachine, ClientOutput},
-    config::{OverrideMap, parse_properties},
+    config::{OverrideMap, broker_keys, parse_properties},
     ids::ConnectionId,
     security::{Authenticated, UNAUTHENTICATED_FRAME_BYTES_MAX, jaas_options},
     sorted::{CollectMap, SortedSet},
@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 use super::{ClientSecurity, Transport, read_frame};
 use crate::{config::read_text, sys};
 
-const DIRECTORY: &str = "seedlog.link.config.dir";
+const DIRECTORY: &str = broker_keys::SEEDLOG_LINK_CONFIG_DIR.name();
 const SERVERS: &str = "bootstrap.servers";
 
 #[derive(Clone, Debug, Default)]

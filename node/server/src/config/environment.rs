@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, env, path::Path};
 
 use seedlog_core::{
-    config::{OverrideMap, parse_properties},
+    config::{OverrideMap, broker_keys, parse_properties},
     sorted::CollectMap,
 };
 use seedlog_net::text_file::bare;
@@ -20,21 +20,33 @@ const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
 /// Variables that name a file in [`SECRETS_DIR`], and the setting that gets its path or, for a password, its content.
 const SECRETS: [(&str, &str); 5] = [
-    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
-    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
-    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
-    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
+    (
+        "KAFKA_SSL_KEYSTORE_FILENAME",
+        broker_keys::SSL_KEYSTORE_LOCATION.name(),
+    ),
+    (
+        "KAFKA_SSL_TRUSTSTORE_FILENAME",
+        broker_keys::SSL_TRUSTSTORE_LOCATION.name(),
+    ),
+    (
+        "KAFKA_SSL_KEY_CREDENTIALS",
+        broker_keys::SSL_KEY_PASSWORD.name(),
+    ),
+    (
+        "KAFKA_SSL_KEYSTORE_CREDENTIALS",
+        broker_keys::SSL_KEYSTORE_PASSWORD.name(),
+    ),
     (
         "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
-        "ssl.truststore.password",
+        broker_keys::SSL_TRUSTSTORE_PASSWORD.name(),
     ),
 ];
 
 /// Bitnami's older names, which apply if the setting has no other variable.
 const ALIASES: [(&str, &str); 3] = [
-    ("logs.dirs", "log.dirs"),
-    ("segment.bytes", "log.segment.bytes"),
-    ("max.message.bytes", "message.max.bytes"),
+    ("logs.dirs", broker_keys::LOG_DIRS.name()),
+    ("segment.bytes", broker_keys::LOG_SEGMENT_BYTES.name()),
+    ("max.message.bytes", broker_keys::MESSAGE_MAX_BYTES.name()),
 ];
 
 pub(super) fn variables() -> BTreeMap<String, String> {
@@ -148,14 +160,16 @@ pub(super) fn read(
         !(value.is_empty() && matches!(name.as_str(), "listeners" | "advertised.listeners"))
     });
     let listeners = settings
-        .get("advertised.listeners")
+        .get(broker_keys::ADVERTISED_LISTENERS.name())
         .map(|advertised| on_all_interfaces(advertised));
     if let Some(image) = image {
-        settings.retain(|name, value| !(name == "log.dirs" && value.is_empty()));
+        settings.retain(|name, value| !(name == broker_keys::LOG_DIRS.name() && value.is_empty()));
         image.read_file(&mut settings, problems, notes);
     }
     if let Some(listeners) = listeners {
-        settings.entry("listeners".to_owned()).or_insert(listeners);
+        settings
+            .entry(broker_keys::LISTENERS.name().to_owned())
+            .or_insert(listeners);
     }
     settings
 }
@@ -165,13 +179,19 @@ pub(super) fn add_bitnami_defaults(config: &mut NodeConfig) {
     let is_set = |variable: &str| env::var_os(variable).is_some();
     let (settings, notes) = (&mut config.properties, &mut config.notes);
     let text = |name: &str| settings.get(name).map_or("", |it| it.trim());
-    let mut replicas = super::INTERNAL_TOPIC_REPLICAS
-        .into_iter()
-        .chain(["default.replication.factor", "min.insync.replicas"]);
+    let mut replicas = super::INTERNAL_TOPIC_REPLICAS.into_iter().chain([
+        broker_keys::DEFAULT_REPLICATION_FACTOR.name(),
+        broker_keys::MIN_INSYNC_REPLICAS.name(),
+    ]);
     let is_alone = matches!(&config.voters[..], [only] if only.node_id == config.node_id)
-        && items(text("process.roles")).count() == 2
-        && items(text("controller.quorum.bootstrap.servers")).count() <= 1
-        && !text("controller.quorum.auto.join.enable").eq_ignore_ascii_case("true")
+        && items(text(broker_keys::PROCESS_ROLES.name())).count() == 2
+        && items(text(
+            broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name(),
+        ))
+        .count()
+            <= 1
+        && !text(broker_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE.name())
+            .eq_ignore_ascii_case("true")
         && replicas.all(|name| matches!(text(name), "" | "1"));
     // With the plain variable, the service may come from an image that has Kafka's defaults, such as an earlier one of Seedlog.
     if !is_alone || !is_set("KAFKA_CFG_PROCESS_ROLES") || is_set("KAFKA_PROCESS_ROLES") {
@@ -193,8 +213,8 @@ fn rename_bitnami_settings(
     notes: &mut Vec<String>,
 ) {
     // Such a service was written for Apache's or Confluent's image, which ignore the prefixed variables.
-    let prefers_plain =
-        settings.contains_key("process.roles") && !settings.contains_key("cfg.process.roles");
+    let prefers_plain = settings.contains_key(broker_keys::PROCESS_ROLES.name())
+        && !settings.contains_key("cfg.process.roles");
     // Bitnami's script completes these with users, key stores and client authentication.
     if misspelt::find(settings).any(|name| name.starts_with("cfg.")) {
         problems.add(

@@ -11,7 +11,7 @@ use std::{
 };
 
 use seedlog_core::{
-    config::{OverrideMap, parse_properties},
+    config::{OverrideMap, broker_keys, parse_properties},
     logdir::{
         cluster_id::{self, CHOSEN},
         files::{META_PROPERTIES, MetaProperties},
@@ -29,9 +29,9 @@ pub(super) const ARGUMENTS: &str = "STORAGE_FORMAT_ARGS";
 pub(super) const ID_VARIABLES: [&str; 3] =
     ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
-const VOTERS: &str = "controller.quorum.voters";
-const SERVERS: &str = "controller.quorum.bootstrap.servers";
-const USERS: &str = "seedlog.scram.initial.users";
+const VOTERS: &str = broker_keys::CONTROLLER_QUORUM_VOTERS.name();
+const SERVERS: &str = broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name();
+const USERS: &str = broker_keys::SEEDLOG_SCRAM_INITIAL_USERS.name();
 /// The id becomes part of the keys in an object store.
 const ID_FORM: &str = "a cluster id has at most 64 of the characters A-Z, a-z, 0-9, - and _";
 
@@ -272,7 +272,7 @@ fn is_valid_id(id: &str) -> bool {
 /// log may have other voters by now. Returns a warning.
 fn apply_voters(list: String, settings: &mut OverrideMap, is_new: bool) -> Option<String> {
     let own = settings
-        .get("node.id")
+        .get(broker_keys::NODE_ID.name())
         .and_then(|it| it.trim().parse().ok());
     let is_listed = items(&list)
         .filter_map(quorum::read_voter)

@@ -2,11 +2,14 @@
 
 use std::net::TcpListener;
 
-use seedlog_core::{config::StaticConfig, protocol, registry};
+use seedlog_core::{
+    config::{StaticConfig, broker_keys},
+    protocol, registry,
+};
 
 use super::{BindError, ListenerConfig, NodeConfig, Problems, split_host_port};
 
-const NAME: &str = "seedlog.http.listener";
+const NAME: &str = broker_keys::SEEDLOG_HTTP_LISTENER.name();
 
 pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
     for (name, port) in [(NAME, 9644), (registry::LISTENER, 8081)] {

@@ -8,7 +8,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use seedlog_core::{config::OverrideMap, sorted::StableSort};
+use seedlog_core::{
+    config::{OverrideMap, broker_keys},
+    sorted::StableSort,
+};
 
 use super::{Problems, file::read_properties, misspelt};
 use crate::files::access_remedy;
@@ -165,7 +168,10 @@ impl Image {
             let text = settings.get(name).map(|it| it.trim_matches([' ', ',']));
             text.filter(|it| !it.is_empty()).map(PathBuf::from)
         };
-        let (mut given, single) = (path("log.dirs"), path("log.dir"));
+        let (mut given, single) = (
+            path(broker_keys::LOG_DIRS.name()),
+            path(broker_keys::LOG_DIR.name()),
+        );
         let mut known = Vec::from(LOG_DIRS.map(|(dir, top)| (PathBuf::from(dir), top)));
         // Apache's image uses `log.dir`, and Confluent's and Bitnami's do not.
         known.extend(single.clone().map(|dir| (dir, "/")));
@@ -215,7 +221,10 @@ impl Image {
 
         let others = volumes.into_iter().chain(used).chain(replaced);
         self.note_volumes(&dir, &distinct(others.chain(single)), notes);
-        settings.insert("log.dirs".to_owned(), dir.display().to_string());
+        settings.insert(
+            broker_keys::LOG_DIRS.name().to_owned(),
+            dir.display().to_string(),
+        );
     }
 
     /// Names the directories that are not used, and a log directory without a volume.

@@ -5,7 +5,7 @@
 use std::{env, iter, path::Path, str::Chars};
 
 use seedlog_core::{
-    config::OverrideMap,
+    config::{OverrideMap, broker_keys},
     security::{SecurityProtocol, jaas_options, listener_setting},
     sorted::{CollectMap, SortedMap},
 };
@@ -14,7 +14,7 @@ use super::{formatting::unquoted, items, read_text};
 
 pub(super) const VARIABLE: &str = "KAFKA_OPTS";
 const PATH_PROPERTY: &str = "java.security.auth.login.config";
-const SETTING: &str = "sasl.jaas.config";
+const SETTING: &str = broker_keys::SASL_JAAS_CONFIG.name();
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
@@ -118,15 +118,15 @@ fn setting_name(listener: &str, mechanism: &str) -> String {
 /// Returns the listeners, in lower case, and the mechanisms with which this node accepts or makes logins.
 fn missing_entries(settings: &OverrideMap) -> Vec<(String, &'static str)> {
     let list = |name: &str| items(settings.get(name).map_or("", String::as_str));
-    let own = list("listeners").filter_map(|it| Some(it.split_once("://")?.0));
+    let own = list(broker_keys::LISTENERS.name()).filter_map(|it| Some(it.split_once("://")?.0));
     let mut missing = Vec::new();
-    for listener in own.chain(list("controller.listener.names")) {
+    for listener in own.chain(list(broker_keys::CONTROLLER_LISTENER_NAMES.name())) {
         if !SecurityProtocol::of_listener(settings, &listener.to_ascii_uppercase()).uses_sasl() {
             continue;
         }
         let names = [
-            "sasl.enabled.mechanisms",
-            "sasl.mechanism.controller.protocol",
+            broker_keys::SASL_ENABLED_MECHANISMS.name(),
+            broker_keys::SASL_MECHANISM_CONTROLLER_PROTOCOL.name(),
         ];
         let used = names.map(|name| listener_setting(settings, listener, name).unwrap_or(""));
         let listener = listener.to_ascii_lowercase();

@@ -1,7 +1,7 @@
 //! Accepts inputs with which some Kafka releases start, and whose meaning is clear.
 
 use seedlog_core::{
-    config::{ConfigType, OverrideMap, broker_key},
+    config::{ConfigType, OverrideMap, broker_key, broker_keys},
     security::SecurityProtocol,
 };
 
@@ -13,7 +13,7 @@ pub(super) const CLIENT_PROTOCOL: &str = "security.protocol";
 /// Drops the empty items of lists, and puts the modes of `ssl.client.auth` in lower case.
 pub(super) fn normalise(settings: &mut OverrideMap) {
     for (name, value) in settings {
-        if name.ends_with("ssl.client.auth") {
+        if name.ends_with(broker_keys::SSL_CLIENT_AUTH.name()) {
             value.make_ascii_lowercase();
         } else if broker_key(name).is_some_and(|key| key.kind() == ConfigType::List) {
             let kept = Vec::from_iter(items(value));

@@ -81,7 +81,7 @@ impl ListenerConfig {
         let listening = bound.and_then(|listener| {
             // Listen again with a longer backlog: the default delays clients for seconds when many reconnect at once.
             let number = |name: &str| properties.get(name)?.parse::<i32>().ok();
-            let backlog = number("socket.listen.backlog.size").unwrap_or(0);
+            let backlog = number(broker_keys::SOCKET_LISTEN_BACKLOG_SIZE.name()).unwrap_or(0);
             rustix::net::listen(&listener, BACKLOG.max(backlog))?;
             // Kafka's sample file spells out the default, which is slower than the system's own tuning.
             let size = |name| {
@@ -89,10 +89,10 @@ impl ListenerConfig {
                     .ok()
                     .filter(|it| *it != KAFKA_BUFFER_BYTES)
             };
-            if let Some(bytes) = size("socket.send.buffer.bytes") {
+            if let Some(bytes) = size(broker_keys::SOCKET_SEND_BUFFER_BYTES.name()) {
                 sockopt::set_socket_send_buffer_size(&listener, bytes)?;
             }
-            if let Some(bytes) = size("socket.receive.buffer.bytes") {
+            if let Some(bytes) = size(broker_keys::SOCKET_RECEIVE_BUFFER_BYTES.name()) {
                 sockopt::set_socket_recv_buffer_size(&listener, bytes)?;
             }
             Ok(listener)
@@ -124,10 +124,10 @@ pub(super) fn read(
     let text = settings
         .text_of(broker_keys::LISTENERS)
         .unwrap_or(LISTENERS);
-    let bound = read_endpoints("listeners", text, problems);
+    let bound = read_endpoints(broker_keys::LISTENERS.name(), text, problems);
     let advertised_text = settings.text_of(broker_keys::ADVERTISED_LISTENERS);
-    let advertised =
-        advertised_text.map(|text| read_endpoints("advertised.listeners", text, problems));
+    let advertised = advertised_text
+        .map(|text| read_endpoints(broker_keys::ADVERTISED_LISTENERS.name(), text, problems));
     let names: Vec<String> = items(
         settings
             .text_of(broker_keys::CONTROLLER_LISTENER_NAMES)
@@ -297,7 +297,7 @@ fn read_endpoints(setting: &str, text: &str, problems: &mut Problems) -> Vec<End
         }
         if let Some(other) = endpoints
             .iter()
-            .find(|other| setting == "listeners" && clash(other, &endpoint))
+            .find(|other| setting == broker_keys::LISTENERS.name() && clash(other, &endpoint))
         {
             problems.add(format!(
                 "{setting}: {} and {} share port {}; give each its own",

@@ -1,6 +1,6 @@
 //! Finds misspelt security settings. Ignoring them like other unknown settings would leave the node unprotected.
 
-use seedlog_core::config::{OverrideMap, broker_key};
+use seedlog_core::config::{OverrideMap, broker_key, broker_keys};
 
 /// The kind of value with which a setting enables security.
 #[derive(Clone, Copy)]
@@ -15,7 +15,7 @@ const GUARDS: [(&str, Wants, bool); 11] = [
     ("listenersecurityprotocolmap", Wants::Protocol, false),
     ("securityinterbrokerprotocol", Wants::Protocol, false),
     ("interbrokerlistenername", Wants::Protocol, false),
-    ("listeners", Wants::Protocol, true),
+    (broker_keys::LISTENERS.name(), Wants::Protocol, true),
     ("securityprotocol", Wants::Protocol, true),
     ("authorizerclassname", Wants::Anything, false),
     ("principalbuilderclass", Wants::Anything, false),
@@ -77,7 +77,7 @@ impl Wants {
             Self::Certificate => !matches!(letters(value).as_str(), "" | "none" | "false"),
             Self::Protocol => super::items(value).any(|item| {
                 let listener = item.split_once("://").map_or(item, |(name, _)| name);
-                let map = settings.get("listener.security.protocol.map");
+                let map = settings.get(broker_keys::LISTENER_SECURITY_PROTOCOL_MAP.name());
                 let mut mapped = super::items(map.map_or("", String::as_str))
                     .filter_map(|it| it.split_once(':'));
                 is_secure(listener)

@@ -62,11 +62,11 @@ pub use seedlog_net::text_file::read_text;
 
 /// The settings whose defaults need several brokers.
 const INTERNAL_TOPIC_REPLICAS: [&str; 5] = [
-    "offsets.topic.replication.factor",
-    "share.coordinator.state.topic.replication.factor",
-    "share.coordinator.state.topic.min.isr",
-    "transaction.state.log.replication.factor",
-    "transaction.state.log.min.isr",
+    broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name(),
+    broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR.name(),
+    broker_keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR.name(),
+    broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name(),
+    broker_keys::TRANSACTION_STATE_LOG_MIN_ISR.name(),
 ];
 
 /// A node's validated startup configuration.
@@ -269,7 +269,9 @@ impl NodeConfig {
     /// Returns the properties with the addresses in use, if the system chose a port. DescribeConfigs reports them.
     fn with_bound_ports(&self, bound: &[TcpListener], advertised: &[Listener]) -> OverrideMap {
         let mut properties = self.properties.clone();
-        let given = properties.get("listeners").map_or("", String::as_str);
+        let given = properties
+            .get(broker_keys::LISTENERS.name())
+            .map_or("", String::as_str);
         if bound.is_empty() || !items(given).any(|item| item.ends_with(":0")) {
             return properties;
         }
@@ -281,9 +283,12 @@ impl NodeConfig {
             let address = Address::new(&listener.advertised_host, listener.advertised_port);
             format!("{}://{address}", listener.name)
         });
-        properties.insert("listeners".to_owned(), own.collect::<Vec<_>>().join(","));
         properties.insert(
-            "advertised.listeners".to_owned(),
+            broker_keys::LISTENERS.name().to_owned(),
+            own.collect::<Vec<_>>().join(","),
+        );
+        properties.insert(
+            broker_keys::ADVERTISED_LISTENERS.name().to_owned(),
             advertised.collect::<Vec<_>>().join(","),
         );
         properties
@@ -296,7 +301,7 @@ impl NodeConfig {
             .iter()
             .map(|voter| format!("{}@{}:{}", voter.node_id, voter.host, voter.port))
             .collect();
-        let name = "controller.quorum.voters".to_owned();
+        let name = broker_keys::CONTROLLER_QUORUM_VOTERS.name().to_owned();
         self.properties.insert(name, list.join(","));
         self.voters = voters.to_vec();
     }
@@ -339,11 +344,11 @@ fn note_other_port(
 /// Returns the given settings with listener names normalised, because the core compares them exactly.
 fn properties(settings: &StaticConfig) -> BTreeMap<String, String> {
     let mut properties = settings.values().clone();
-    if let Some(name) = properties.get_mut("inter.broker.listener.name") {
+    if let Some(name) = properties.get_mut(broker_keys::INTER_BROKER_LISTENER_NAME.name()) {
         *name = name.trim().to_ascii_uppercase();
     }
     // DescribeLogDirs reports an absolute path, and the core does not know the working directory.
-    for name in ["log.dirs", "log.dir"] {
+    for name in [broker_keys::LOG_DIRS.name(), broker_keys::LOG_DIR.name()] {
         if let Some(text) = properties.get_mut(name)
             && let Some(dir) = { items(text).next().map(PathBuf::from) }
             && dir.is_relative()

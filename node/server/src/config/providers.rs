@@ -3,7 +3,10 @@
 use std::{env, path::Path};
 
 use regex_lite::{Captures, Regex};
-use seedlog_core::{config::OverrideMap, sorted::CollectMap};
+use seedlog_core::{
+    config::{OverrideMap, broker_keys},
+    sorted::CollectMap,
+};
 use seedlog_net::text_file::bare;
 
 use super::{Problems, file::read_properties, items, read_text};
@@ -17,9 +20,14 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 #[doc(hidden)]
 pub fn resolve_client_placeholders(properties: &mut OverrideMap) -> Result<(), String> {
     let is_relevant = |name: &str| {
-        ["config.providers", "security.", "ssl.", "sasl."]
-            .iter()
-            .any(|prefix| name.starts_with(prefix))
+        [
+            broker_keys::CONFIG_PROVIDERS.name(),
+            "security.",
+            "ssl.",
+            "sasl.",
+        ]
+        .iter()
+        .any(|prefix| name.starts_with(prefix))
     };
     let relevant = properties.iter().filter(|(name, _)| is_relevant(name));
     let mut relevant: OverrideMap = relevant
@@ -51,7 +59,9 @@ pub(super) fn resolve(
     problems: &mut Problems,
     notes: &mut Vec<String>,
 ) {
-    let aliases = settings.remove("config.providers").unwrap_or_default();
+    let aliases = settings
+        .remove(broker_keys::CONFIG_PROVIDERS.name())
+        .unwrap_or_default();
     let classes: OverrideMap = items(&aliases)
         .filter_map(|alias| {
             Some((

@@ -162,7 +162,9 @@ impl NodeConfig {
     /// Resolves the first bootstrap server again. Blocks.
     #[doc(hidden)]
     pub fn is_first_server(&self) -> bool {
-        let servers = self.properties.get("controller.quorum.bootstrap.servers");
+        let servers = self
+            .properties
+            .get(broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name());
         let first = items(servers.map_or("", String::as_str)).min();
         first.is_some_and(|first| is_here(first, &self.listeners))
     }

@@ -2,12 +2,12 @@
 
 use std::net::TcpListener;
 
-use seedlog_core::{registry::LISTENER, security::SecurityProtocol};
+use seedlog_core::{config::broker_keys, registry::LISTENER, security::SecurityProtocol};
 
 use super::{BindError, ListenerConfig, NodeConfig};
 use crate::registry::Security;
 
-const SECURITY_LISTENER: &str = "seedlog.schema.registry.security.listener";
+const SECURITY_LISTENER: &str = broker_keys::SEEDLOG_SCHEMA_REGISTRY_SECURITY_LISTENER.name();
 
 impl NodeConfig {
     pub(crate) fn bind_registry(&self) -> Result<Option<(TcpListener, Security)>, BindError> {
@@ -34,7 +34,7 @@ impl NodeConfig {
         }
         let protocol =
             |it: &ListenerConfig| SecurityProtocol::of_listener(&self.properties, &it.name);
-        let has_acls = setting("authorizer.class.name").is_some();
+        let has_acls = setting(broker_keys::AUTHORIZER_CLASS_NAME.name()).is_some();
         let is_open = !has_acls
             && brokers
                 .iter()

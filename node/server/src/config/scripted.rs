@@ -4,7 +4,7 @@
 
 use std::{env, path::Path};
 
-use seedlog_core::security::SecurityProtocol;
+use seedlog_core::{config::broker_keys, security::SecurityProtocol};
 
 use super::{NodeConfig, Problems, environment::variables, image::Image, items};
 
@@ -72,7 +72,9 @@ pub(super) fn check(config: &NodeConfig, image: Option<&Image>, problems: &mut P
     {
         problems.add("ALLOW_PLAINTEXT_LISTENER forbids a node without TLS or SASL; secure a listener, or unset it");
     }
-    let voters = config.properties.get("controller.quorum.voters");
+    let voters = config
+        .properties
+        .get(broker_keys::CONTROLLER_QUORUM_VOTERS.name());
     let has_voters = voters.is_some_and(|it| items(it).next().is_some());
     for (variable, value) in given() {
         let bare = variable.strip_suffix("_FILE").unwrap_or(&variable);
@@ -95,7 +97,8 @@ pub(super) fn check(config: &NodeConfig, image: Option<&Image>, problems: &mut P
 fn check_tls(config: &NodeConfig, image: Option<&Image>, problems: &mut Problems) {
     let properties = &config.properties;
     let has_trust_store = properties.keys().any(|name| {
-        name.ends_with("ssl.truststore.location") || name.ends_with("ssl.truststore.certificates")
+        name.ends_with(broker_keys::SSL_TRUSTSTORE_LOCATION.name())
+            || name.ends_with(broker_keys::SSL_TRUSTSTORE_CERTIFICATES.name())
     });
     let mut is_bitnami = image.is_some_and(|it| it.has_bitnami_entry("certs"));
     // Outside the image, these are meant for other programs.
@@ -134,7 +137,7 @@ fn check_tls(config: &NodeConfig, image: Option<&Image>, problems: &mut Problems
             listener.name.to_ascii_lowercase()
         );
         if SecurityProtocol::of_listener(properties, &listener.name) == SecurityProtocol::Ssl
-            && !properties.contains_key("ssl.client.auth")
+            && !properties.contains_key(broker_keys::SSL_CLIENT_AUTH.name())
             && !properties.contains_key(&own)
         {
             problems.add(format!(

@@ -4,7 +4,7 @@ use std::fmt;
 
 use seedlog_core::{
     broker::{BrokerConfig, Listener},
-    config::redacted,
+    config::{broker_keys, redacted},
     protocol,
     security::{
         SecurityProtocol, UNAUTHENTICATED_FRAME_BYTES_MAX, check_settings, inter_broker_login,
@@ -21,7 +21,7 @@ impl NodeConfig {
         let rejected = |problem| SettingsError::Refused(Problems(vec![problem]));
         self.security = loaded.map_err(rejected)?;
         self.registry = self.registry_security().map_err(rejected)?;
-        const LIMIT: &str = "sasl.server.max.receive.size";
+        const LIMIT: &str = broker_keys::SASL_SERVER_MAX_RECEIVE_SIZE.name();
         let limit = &mut self.limits.frames.unauthenticated_max;
         *limit = self
             .properties
@@ -102,7 +102,7 @@ fn notes(config: &BrokerConfig) -> Vec<String> {
             listener.to_ascii_lowercase()
         );
         if properties
-            .get("ssl.client.auth")
+            .get(broker_keys::SSL_CLIENT_AUTH.name())
             .is_some_and(|mode| mode != "none")
             && !properties.contains_key(&prefixed)
         {

@@ -2,7 +2,10 @@
 
 use std::{env, path::Path};
 
-use seedlog_core::{config::OverrideMap, security::SecurityProtocol};
+use seedlog_core::{
+    config::{OverrideMap, broker_keys},
+    security::SecurityProtocol,
+};
 
 use super::{
     Format, LOG_DIR, NodeConfig, Problems, SettingsError, environment, file, image::Image, items,
@@ -28,10 +31,10 @@ impl NodeConfig {
         if let Some(image) = image {
             image.note_ignored_files(file, &mut notes);
             // With a file, `log.dir` has always named the directory.
-            if !settings.contains_key("log.dirs")
-                && let Some(dir) = settings.remove("log.dir")
+            if !settings.contains_key(broker_keys::LOG_DIRS.name())
+                && let Some(dir) = settings.remove(broker_keys::LOG_DIR.name())
             {
-                settings.insert("log.dirs".to_owned(), dir);
+                settings.insert(broker_keys::LOG_DIRS.name().to_owned(), dir);
             }
             image.choose_log_dir(&mut settings, false, &mut problems, &mut notes);
         }
@@ -70,7 +73,9 @@ impl NodeConfig {
         let mut settings = resolve(settings, overrides, &mut problems, &mut notes)?;
         if let Some(image) = image {
             let was_ignored = env::var_os("KAFKA_LOG_DIRS").is_none()
-                && !overrides.iter().any(|it| it.trim().starts_with("log.dirs"));
+                && !overrides
+                    .iter()
+                    .any(|it| it.trim().starts_with(broker_keys::LOG_DIRS.name()));
             image.choose_log_dir(&mut settings, was_ignored, &mut problems, &mut notes);
         }
         let format = Format::from_environment();
@@ -140,7 +145,9 @@ fn resolve(
 }
 
 fn log_dir(settings: &OverrideMap) -> String {
-    let value = settings.get("log.dirs").or_else(|| settings.get("log.dir"));
+    let value = settings
+        .get(broker_keys::LOG_DIRS.name())
+        .or_else(|| settings.get(broker_keys::LOG_DIR.name()));
     value.map_or("", |value| value.trim()).to_owned()
 }
 

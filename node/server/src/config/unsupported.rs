@@ -1,6 +1,6 @@
 //! Rejects unsupported Kafka settings that, if ignored, would lose data, weaken security or hide a missing feature.
 
-use seedlog_core::config::{OverrideMap, StaticConfig};
+use seedlog_core::config::{OverrideMap, StaticConfig, broker_keys};
 
 use super::Problems;
 
@@ -38,20 +38,20 @@ pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
 /// Plugins that Kafka consults before it allows or performs an operation.
 const CLASSES: &[(&str, &str)] = &[
     (
-        "create.topic.policy.class.name",
+        broker_keys::CREATE_TOPIC_POLICY_CLASS_NAME.name(),
         "policies for new topics are not supported",
     ),
     (
-        "alter.config.policy.class.name",
+        broker_keys::ALTER_CONFIG_POLICY_CLASS_NAME.name(),
         "policies for config changes are not supported",
     ),
     (
-        "client.quota.callback.class",
+        broker_keys::CLIENT_QUOTA_CALLBACK_CLASS.name(),
         "quota callbacks are not supported",
     ),
 ];
 
 const SWITCHES: &[(&str, &str)] = &[(
-    "unstable.api.versions.enable",
+    broker_keys::UNSTABLE_API_VERSIONS_ENABLE.name(),
     "unstable API versions are not supported",
 )];

@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use seedlog_core::{
-    config::OverrideMap,
+    config::{OverrideMap, broker_keys},
     security::{bearer_setting, jaas_options},
 };
 use seedlog_net::oidc::Endpoint;
@@ -15,7 +15,7 @@ use tokio::{
 use super::keys::KeySet;
 use crate::config::read_text;
 
-const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const URL: &str = broker_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name();
 const NO_KEY: &str = "no RSA, EC or Ed25519 key for signatures";
 const FILE_REFRESH: Duration = Duration::from_secs(1);
 /// Limits the fetches that unauthenticated peers can trigger with unknown key ids.
@@ -41,7 +41,9 @@ impl Issuer {
                 .and_then(|it| it.parse().ok());
             Duration::from_millis(millis.unwrap_or(default).max(WAIT_MIN_MS))
         };
-        let jaas = get("sasl.jaas.config").map(jaas_options).transpose()?;
+        let jaas = get(broker_keys::SASL_JAAS_CONFIG.name())
+            .map(jaas_options)
+            .transpose()?;
         let endpoint = Endpoint::parse(get(URL).unwrap_or_default(), &jaas.unwrap_or_default())
             .map_err(|error| format!("{URL}: {error}"))?;
         let mut refresh = duration("refresh", 3_600_000);

@@ -52,7 +52,7 @@ impl Settings {
     pub(super) fn of(config: &BrokerConfig) -> Option<Self> {
         let directory = config
             .properties
-            .get("seedlog.record.dir")
+            .get(broker_keys::SEEDLOG_RECORD_DIR.name())
             .map(|text| text.trim())
             .filter(|text| !text.is_empty())?;
         let fixed = StaticConfig::new(config.properties.clone()).ok()?;

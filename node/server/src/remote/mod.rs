@@ -21,15 +21,15 @@ use std::{
 
 use bytes::Bytes;
 use seedlog_core::{
-    config::OverrideMap,
+    config::{OverrideMap, broker_keys},
     remote::{StoreError, StoreOp, StoreResult},
 };
 use seedlog_net::text_file::bare;
 
 use self::{directory::Directory, failure::Failure, s3::S3};
 
-pub(crate) const ENABLE: &str = "remote.log.storage.system.enable";
-pub(crate) const URL: &str = "seedlog.remote.storage.url";
+pub(crate) const ENABLE: &str = broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name();
+pub(crate) const URL: &str = broker_keys::SEEDLOG_REMOTE_STORAGE_URL.name();
 pub(crate) const URL_FORMS: &str = "s3://BUCKET/PREFIX or file:///DIRECTORY";
 
 const THREADS: usize = 16;

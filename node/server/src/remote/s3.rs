@@ -11,7 +11,10 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
-use seedlog_core::{config::OverrideMap, remote::StoreOp};
+use seedlog_core::{
+    config::{OverrideMap, broker_keys},
+    remote::StoreOp,
+};
 use ureq::{
     AsSendBody, Body,
     http::{Request, Response},
@@ -27,9 +30,9 @@ use super::{
     xml::Document,
 };
 
-pub(super) const ENDPOINT: &str = "seedlog.remote.storage.endpoint";
-const PATH_STYLE: &str = "seedlog.remote.storage.path.style";
-const REGION: &str = "seedlog.remote.storage.region";
+pub(super) const ENDPOINT: &str = broker_keys::SEEDLOG_REMOTE_STORAGE_ENDPOINT.name();
+const PATH_STYLE: &str = broker_keys::SEEDLOG_REMOTE_STORAGE_PATH_STYLE.name();
+const REGION: &str = broker_keys::SEEDLOG_REMOTE_STORAGE_REGION.name();
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of a copy is unknown, and some servers are silent until it is done.

@@ -5,6 +5,7 @@ use std::{cell::RefCell, future::poll_fn, io, net::SocketAddr, rc::Rc, time::Dur
 use rustix::net::sockopt::set_socket_keepalive;
 use seedlog_core::{
     broker::{Call, ConnectionRates},
+    config::broker_keys,
     ids::ConnectionId,
     sorted::StableSort,
 };
@@ -63,7 +64,9 @@ pub(super) async fn accept(shard: Rc<RefCell<Shard>>, listener: TcpListener, num
 
 fn admit(shard: &Rc<RefCell<Shard>>, stream: TcpStream, peer: SocketAddr, listener: u16) {
     if !shard.borrow().has_slot_for(peer, listener) {
-        shard.borrow_mut().reject(peer, "max.connections.per.ip");
+        shard
+            .borrow_mut()
+            .reject(peer, broker_keys::MAX_CONNECTIONS_PER_IP.name());
         return;
     }
     let Some(mut stream) = unless_throttled(&mut shard.borrow_mut(), stream, peer, listener) else {
@@ -176,7 +179,7 @@ impl Shard {
             return Some("the limit of open files");
         }
         if !is_of_nodes && held >= self.limits.connections_max {
-            return Some("max.connections");
+            return Some(broker_keys::MAX_CONNECTIONS.name());
         }
         let broker = self.machine.broker()?;
         self.accepted

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use seedlog_core::{broker::Broker, sorted::SortedMap, time::Instant};
+use seedlog_core::{broker::Broker, config::broker_keys, sorted::SortedMap, time::Instant};
 
 /// Counts a connection towards its listener until it is dropped.
 pub(super) type Permit = Rc<()>;
@@ -36,7 +36,8 @@ impl ListenerLimits {
             if key.is_some() && Rc::strong_count(&scope.permits) > connections {
                 return Some("max.connections of the listener");
             }
-            (scope.window.1 >= rate.max(1)).then_some("max.connection.creation.rate")
+            (scope.window.1 >= rate.max(1))
+                .then_some(broker_keys::MAX_CONNECTION_CREATION_RATE.name())
         })
     }
 

@@ -6,14 +6,14 @@ mod lease;
 use std::{collections::BTreeMap, path::Path, time::SystemTime};
 
 use rusty_s3::Credentials;
-use seedlog_core::config::OverrideMap;
+use seedlog_core::config::{OverrideMap, broker_keys};
 use seedlog_net::text_file::read_text;
 
 use self::{issuer::Issuer, lease::Cache};
 use super::{Variables, failure::Failure, http::Client, setting};
 
-pub(super) const FILE: &str = "seedlog.remote.storage.credentials.file";
-pub(super) const INSTANCE_ROLE: &str = "seedlog.remote.storage.instance.role";
+pub(super) const FILE: &str = broker_keys::SEEDLOG_REMOTE_STORAGE_CREDENTIALS_FILE.name();
+pub(super) const INSTANCE_ROLE: &str = broker_keys::SEEDLOG_REMOTE_STORAGE_INSTANCE_ROLE.name();
 
 pub(super) enum Source {
     Fixed(Credentials),
