@@ -1,15 +1,7 @@
 //! Long seeds of the swarms that once found a bug, or that reach a rare path.
 
-use seedlog_chaos_tests::{
-    capsule::Capsule,
-    drill,
-    focused::PROFILES,
-    seeds,
-    swarm::Family,
-    sweep::{BUSY, Busy, Sweep},
-};
+use seedlog_chaos_tests::{capsule::Capsule, drill, focused::PROFILES, seeds, swarm::Family};
 use seedlog_core::planted::PlantedSet;
-use seedlog_sim::{plan::Fault, report::Report};
 
 #[test]
 fn a_redirect_to_a_follower_has_no_stale_high_watermark() {

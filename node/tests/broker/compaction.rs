@@ -2,14 +2,13 @@
 
 use std::{
     fs,
-    path::Path,
     process::Command,
     thread,
     time::{Duration, Instant},
 };
 
 use seedlog_core::{
-    batch::{BatchBuilder, Compression, NewRecord, Records},
+    batch::{BatchBuilder, Compression, NewRecord},
     protocol::{
         KafkaString,
         messages::{self as m, txn_offset_commit_request as commit},
@@ -19,7 +18,6 @@ use seedlog_test_support::{
     application::wait_until,
     broker::Site,
     compaction::{offsets, site},
-    data::now_ms,
     features::eventually,
     paths,
     raw::Connection,

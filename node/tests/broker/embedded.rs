@@ -1,6 +1,6 @@
 //! Tests of the in-process cluster that applications embed in their tests.
 
-use std::{net::TcpStream, time::Duration};
+use std::time::Duration;
 
 use seedlog::{
     client::{ClientSecurity, Error, Record, connect, connect_with},

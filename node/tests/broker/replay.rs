@@ -22,7 +22,7 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 use seedlog_test_support::{
-    broker::{EAGER_HANDOFF, Process, Site, free_ports},
+    broker::{EAGER_HANDOFF, Site, free_ports},
     features::eventually,
     paths::{self, temp_dir},
     raw::Connection,

@@ -1,6 +1,6 @@
 //! TLS and SASL on one broker, with the command line as the client.
 
-use std::{fs, net::SocketAddr, time::Duration};
+use std::{fs, time::Duration};
 
 use seedlog::{
     client::{ClientSecurity, Driver, DriverEvent},
@@ -15,7 +15,7 @@ use seedlog_core::{
 };
 use seedlog_test_support::{
     application::wait_until,
-    broker::{Site, free_ports},
+    broker::Site,
     raw::{Connection, Reply},
     security::{Certificates, PASSWORD, assert_rejected, jaas, login, secured_site},
 };

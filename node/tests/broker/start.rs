@@ -8,7 +8,7 @@ use std::{
 
 use seedlog_core::protocol::messages::{ApiVersionsRequestData, StreamsGroupHeartbeatRequestData};
 use seedlog_test_support::{
-    broker::{FlushPolicy, Process, Site},
+    broker::{Process, Site},
     features::levels_of,
     paths::{binary, temp_dir},
     raw::Connection,

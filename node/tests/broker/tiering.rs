@@ -17,7 +17,7 @@ use seedlog_test_support::{
     raw::{Batch, Connection},
     tiering::{
         EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP,
-        Store, follow_the_book, offset, restore, shell,
+        Store, offset, restore, shell,
     },
 };
 use tempfile::TempDir;

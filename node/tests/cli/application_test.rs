@@ -1,13 +1,12 @@
 //! `seedlog test` on shell commands. `.ci/long applications` runs it on foreign clients.
 
-use std::process::{Command, Output};
+use std::process::Command;
 
 use seedlog_test_support::{
     app_test::{only_run, test},
     paths::temp_dir,
     shell::errors,
 };
-use serde_json::Value;
 
 #[test]
 fn a_producer_loses_acknowledged_writes_only_with_acks_1() {

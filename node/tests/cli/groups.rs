@@ -10,7 +10,7 @@ use seedlog_test_support::{
 };
 
 use crate::{
-    Broker, command, numbers, run,
+    Broker, command, run,
     running::{Running, wait_until},
 };
 

@@ -1,11 +1,10 @@
 //! The binary under the names of Kafka's tools.
 
-use std::{io::Read as _, os::unix::process::CommandExt as _, process::Command};
+use std::{io::Read as _, os::unix::process::CommandExt as _};
 
 use rustix::process::{Pid, Signal, kill_process};
 use seedlog_test_support::{
     broker::{Site, free_ports},
-    security::{Certificates, PASSWORD, login},
     shell::tool,
 };
 

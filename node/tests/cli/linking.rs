@@ -18,13 +18,11 @@ use seedlog_test_support::{
     features::{commit, committed, eventually, text},
     linked_node::{Broker, SETTINGS},
     linking::{Side, Writer, assert_absent},
-    node::Node,
     paths::{self, temp_dir},
     raw::Connection,
     security::{Certificates, PASSWORD, jaas, login},
     trio::Trio,
 };
-use tempfile::TempDir;
 
 use crate::{column, running::wait_until};
 

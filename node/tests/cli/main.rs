@@ -25,20 +25,17 @@ mod slow_broker;
 mod transactions;
 
 use std::{
-    io::{self, BufRead as _, BufReader, Write as _},
+    io::{self, BufRead as _, BufReader},
     net::TcpListener,
-    process::{Command, Output, Stdio},
-    thread,
+    process::{Command, Stdio},
 };
 
 use seedlog_core::batch::BatchHeader;
 use seedlog_test_support::{
-    broker::Process,
     paths::temp_dir,
     running,
     shell::{Broker, column, command, errors, numbers, run},
 };
-use tempfile::TempDir;
 
 #[test]
 fn keys_headers_offsets_and_times_are_printed_as_kafka_prints_them() {

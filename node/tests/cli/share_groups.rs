@@ -1,7 +1,5 @@
 //! `seedlog consume --share-group`, and share groups in `seedlog group`, the metrics and the status page.
 
-use std::io::{BufRead, BufReader};
-
 use rustix::process::Signal;
 use seedlog_test_support::{
     broker::{Site, http},

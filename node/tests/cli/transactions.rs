@@ -1,23 +1,10 @@
 //! Transactions whose internal topics are lost.
 
-use std::time::Duration;
-
-use seedlog::client::{Driver, DriverEvent};
-use seedlog_core::{
-    client::{
-        ClientConfig, Failure, GroupMetadata, ProduceRecord, ProducerConfig, TransactionConfig,
-        TransactionError, TransactionEvent, TransactionalProducer,
-    },
-    ids::{TopicName, TopicPartition},
-    protocol::ErrorCode,
-};
-use seedlog_test_support::{linking::Writer, status::Status};
-
-use crate::{Broker, column};
+use seedlog_test_support::{linked_node::Broker, linking::Writer, status::Status};
 
 #[test]
 fn status_names_the_remedy_for_transactions_whose_internal_topics_were_deleted() {
-    let (_broker, side) = crate::linking::Broker::start("");
+    let (_broker, side) = Broker::start("");
     side.ok("topic create t");
     let mut writers = ["one", "two"].map(|id| Writer::new(&side, "t", Some(id)));
     writers.iter_mut().for_each(|it| _ = it.write("open"));

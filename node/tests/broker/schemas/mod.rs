@@ -7,13 +7,8 @@ mod serializers;
 mod storage;
 mod subjects;
 
-use seedlog_test_support::{
-    broker::{Process, Site},
-    paths::temp_dir,
-    schemas::{self as client, Client, ON, start},
-};
+use seedlog_test_support::schemas::{Client, ON, start};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 /// Returns the request body for an Avro record with one field.
 fn record(name: &str, field: &str, kind: &str) -> Value {
