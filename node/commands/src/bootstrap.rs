@@ -33,6 +33,10 @@ const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 #[derive(Clone, Debug, clap::Args)]
 pub struct Bootstrap {
     /// Bootstrap brokers, as comma-separated HOST[:PORT] entries; one is enough
+    #[expect(
+        rustdoc::broken_intra_doc_links,
+        reason = "the comment is the help text"
+    )]
     #[arg(
         short = 'b',
         long,

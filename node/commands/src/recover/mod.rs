@@ -1,5 +1,5 @@
-//! `seedlog recover`: accepts the loss in a corrupt or missing log, so that its broker can open it again. [`node`] has the
-//! operations on a whole node, and [`remote`] restores a cluster.
+//! `seedlog recover`: accepts the loss in a corrupt or missing log, so that its broker can open it again. `node` has the
+//! operations on a whole node, and `remote` restores a cluster.
 
 use std::{
     fs::{self, File},
