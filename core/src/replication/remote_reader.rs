@@ -248,8 +248,10 @@ impl RemoteReader {
         let [original, copy] = [*segment, segment.repair_copy()]
             .map(|it| index_key(ObjectName::index(&tiers.header(), &it)));
         let has_copy = matches!(self.indexes.get(now, &copy), Some(Ok(_)));
-        let fallback = (has_copy || self.indexes.was_unreadable(&original))
-            .then(|| self.indexes.load(now, copy, INDEX_RANGE, urgency));
+        let fallback = (has_copy || self.indexes.was_unreadable(&original)).then(|| {
+            self.indexes
+                .load(now, copy, INDEX_RANGE, urgency.of_follow_up())
+        });
         match fallback {
             Some(Ok(index)) => {
                 self.indexes.release(now, &original);
@@ -271,7 +273,9 @@ impl RemoteReader {
         if self.blocks.was_unreadable(&key) {
             // The next try uses the repair copy, or an index with other blocks.
             let other = index_key(ObjectName::index(&index.log, &index.segment.repair_copy()));
-            let other = self.indexes.load(now, other, INDEX_RANGE, urgency);
+            let other = self
+                .indexes
+                .load(now, other, INDEX_RANGE, urgency.of_follow_up());
             if matches!(other, Err(Miss::Later)) && self.blocks.get(now, &key).is_some() {
                 return Err(Miss::Later);
             }

@@ -50,6 +50,18 @@ pub(crate) enum Urgency {
     First,
 }
 
+impl Urgency {
+    /// Returns the urgency of a download that is of use only while the reader's previous one is cached.
+    ///
+    /// Behind a long queue, it would arrive after that one has left, again and again.
+    pub(crate) const fn of_follow_up(self) -> Self {
+        match self {
+            Self::CachedOnly => Self::CachedOnly,
+            Self::Reader | Self::First => Self::First,
+        }
+    }
+}
+
 /// A download that waits for room.
 #[derive(Debug)]
 struct Queued {
