@@ -98,12 +98,11 @@ impl Cadence {
     }
 
     /// Returns `None` if members explain the group's offsets, and otherwise its last commit, if one was seen.
-    fn sighting(&self, host: &Host<'_, '_>) -> Option<Option<Sighting>> {
+    fn sighting(&self) -> Option<Option<Sighting>> {
         let commit = self.last_commit.as_ref();
         let has_members = commit.map_or(self.sample.has_members, |commit| commit.had_members);
         (!has_members).then(|| {
-            commit.map(|commit| Sighting {
-                after_ms: host.wall_ms() - i64::from(millis(commit.made.start..host.now())),
+            commit.map(|_| Sighting {
                 interval_ms: self.interval_ms,
             })
         })
@@ -145,7 +144,7 @@ impl Cadences {
                 if image.supports(Capability::LinkSightings)
                     && reading.offsets.contains_key(group)
                     && let Some(mirror) = image.topic(topic.as_str())
-                    && let Some(sighting) = cadence.sighting(host)
+                    && let Some(sighting) = cadence.sighting()
                 {
                     let sightings = reading.sightings.entry(group.clone()).or_default();
                     sightings.insert(mirror.id(), sighting);

@@ -122,7 +122,8 @@ fn restart_at_any_point_loses_no_sighting() {
         link.run(6_000);
         maybe_restart(&mut link);
         link.assert_refused(REGULAR);
-        link.run(45_000);
+        // A gap that spans the restart counts as a minute.
+        link.run(if restart_before < 3 { 95_000 } else { 45_000 });
         assert_eq!(link.status().phase, Phase::Promoted, "{restart_before}");
     }
 }

@@ -20,6 +20,9 @@ use crate::{
     sorted::{SortedMap, SortedSet},
 };
 
+/// Stands for a gap between two commits that no syncer has measured.
+const ASSUMED_INTERVAL_MS: u32 = 60_000;
+
 /// Responds with NON_EMPTY_GROUP if an offset was left out because the group is in use here, and attaches those that differ.
 pub(super) fn commit(
     group: &mut Group,
@@ -109,7 +112,7 @@ fn sightings(
         let is_new =
             moved.contains(&topic_id) && latest.and_then(CommittedOffset::stamp) < Some(stamp);
         let sighting = match is_new {
-            true => next_sighting(latest, seen, step.now.wall.as_millis()),
+            true => next_sighting(latest, seen),
             false => latest.and_then(CommittedOffset::sighting),
         };
         sightings.insert(topic_id, sighting);
@@ -118,24 +121,16 @@ fn sightings(
 }
 
 /// Fills in what the syncer has not `seen` of a commit that follows the `latest` stored one.
-fn next_sighting(
-    latest: Option<&CommittedOffset>,
-    seen: Option<Sighting>,
-    now_ms: i64,
-) -> Option<Sighting> {
+fn next_sighting(latest: Option<&CommittedOffset>, seen: Option<Sighting>) -> Option<Sighting> {
     let Some(latest) = latest else {
         return seen;
     };
-    let stored_interval = || {
-        let earlier = latest.sighting()?;
-        let elapsed_ms = u32::try_from(now_ms.saturating_sub(earlier.after_ms)).ok();
-        (earlier.interval_ms).or_else(|| elapsed_ms.filter(|ms| *ms <= Sighting::INTERVAL_MS_MAX))
-    };
+
+    // Only a wall clock could measure a gap that spans a restart, and a wrong one would let a promotion pass a running consumer.
+    let earlier = latest.sighting();
+    let stored_ms = earlier.map(|it| it.interval_ms.unwrap_or(ASSUMED_INTERVAL_MS));
     Some(Sighting {
-        after_ms: seen.map_or(latest.commit_timestamp, |seen| seen.after_ms),
-        interval_ms: seen
-            .and_then(|seen| seen.interval_ms)
-            .or_else(stored_interval),
+        interval_ms: seen.and_then(|seen| seen.interval_ms).or(stored_ms),
     })
 }
 

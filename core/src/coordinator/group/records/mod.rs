@@ -134,22 +134,12 @@ impl Value for CommittedOffset {
         }
         if let Some(Mirrored { stamp, sighting }) = self.mirrored.as_deref() {
             let stamp = [stamp.generation, stamp.round].map(i64::to_be_bytes);
-            let sighting = sighting.map(|sighting| {
-                [
-                    sighting.after_ms,
-                    sighting.interval_ms.map_or(-1, i64::from),
-                ]
-                .map(i64::to_be_bytes)
-            });
+            let sighting = sighting.map(|it| it.interval_ms.map_or(-1, i64::from).to_be_bytes());
             let mut tags = vec![
                 (0, &self.topic_id.0[..]),
                 (MIRRORED_TAG, stamp.as_flattened()),
             ];
-            tags.extend(
-                sighting
-                    .iter()
-                    .map(|bytes| (SIGHTING_TAG, bytes.as_flattened())),
-            );
+            tags.extend(sighting.iter().map(|bytes| (SIGHTING_TAG, &bytes[..])));
             writer.end_with_tags(&tags);
         } else {
             writer.end_with_tag(self.topic_id != Uuid::ZERO, |tag| tag.raw(&self.topic_id.0));
@@ -181,7 +171,6 @@ impl Value for CommittedOffset {
                 && let Some(mirrored) = &mut value.mirrored
             {
                 mirrored.sighting = Some(Sighting {
-                    after_ms: field.i64()?,
                     interval_ms: field.i64()?.try_into().ok(),
                 });
             }

@@ -182,14 +182,11 @@ fn mirrored_offset_keeps_its_stamp_and_its_sighting() {
         protocol::private::linking::{Sighting, SyncStamp},
     };
     let numbers = |pair: [i64; 2]| pair.map(i64::to_be_bytes).concat();
-    let seen = |interval_ms| Sighting {
-        after_ms: 9,
-        interval_ms,
-    };
+    let seen = |interval_ms| Sighting { interval_ms };
     for (sighting, stored) in [
         (None, None),
-        (Some(seen(None)), Some([9, -1])),
-        (Some(seen(Some(15))), Some([9, 15])),
+        (Some(seen(None)), Some(-1_i64)),
+        (Some(seen(Some(15))), Some(15)),
     ] {
         let stamp = SyncStamp {
             generation: 1,
@@ -207,8 +204,8 @@ fn mirrored_offset_keeps_its_stamp_and_its_sighting() {
         let tags = 2 + u8::from(stored.is_some());
         let mut bytes = [&[0, 4][..], &[0; 12], &[1], &[0; 8], &[tags, 0, 16], &T.0].concat();
         bytes.extend([&[0xcd, 0xa6, 1, 16][..], &numbers([1, 2])].concat());
-        if let Some(pair) = stored {
-            bytes.extend([&[0xce, 0xa6, 1, 16][..], &numbers(pair)].concat());
+        if let Some(interval) = stored {
+            bytes.extend([&[0xce, 0xa6, 1, 8][..], &interval.to_be_bytes()].concat());
         }
         assert_eq!(offset.encode(), bytes);
         assert_eq!(CommittedOffset::decode(&bytes), Ok(offset));

@@ -8,8 +8,6 @@ use crate::ids::Uuid;
 /// A group's last commit in a topic, made while it had no members. The group's offsets here store it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sighting {
-    /// The commit was made after this time, in milliseconds since the Unix epoch.
-    pub after_ms: i64,
     /// The most time that can have passed since the commit before; `None` if none is known.
     pub interval_ms: Option<u32>,
 }

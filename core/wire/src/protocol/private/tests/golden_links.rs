@@ -40,10 +40,7 @@ pub(super) fn commands(pinned: &mut Pinned) {
         TAG,
         r#"[{"topic_id":UUID,"partition":1,"here":2,"source":3}]"#,
     );
-    pinned.json::<Sightings>(
-        21_326,
-        r#"[[UUID,{"after_ms":1,"interval_ms":2}],[UUID,null]]"#,
-    );
+    pinned.json::<Sightings>(21_326, r#"[[UUID,{"interval_ms":2}],[UUID,null]]"#);
     pinned.json::<GroupsOfLink>(TAG, "UUID");
 }
 
