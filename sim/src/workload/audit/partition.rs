@@ -7,7 +7,7 @@ use seedlog_core::protocol::messages::{
 
 use super::{
     Auditor,
-    script::{Connection, Step, only, require, succeeded},
+    script::{Connection, Step, Stop, only, require, succeeded},
     text, topics,
 };
 use crate::{
@@ -16,6 +16,8 @@ use crate::{
 };
 
 pub(super) const FETCH_VERSION: i16 = 12;
+/// A fetch is empty if the remote tier takes longer than its wait. A consumer then fetches again.
+const EMPTY_FETCHES_MAX: usize = 10;
 
 pub(super) struct Partition {
     pub(super) broker: Connection,
@@ -154,11 +156,16 @@ impl Partition {
 
     /// Fetches from an offset below the high watermark.
     pub(super) async fn read(&self, offset: i64, max_bytes: i32) -> Step<Bytes> {
-        let response = self.fetch(offset, max_bytes).await?;
-        succeeded(response.error_code)?;
-        let records = response.records.unwrap_or_default();
-        require(!records.is_empty(), "no records below the high watermark")?;
-        Ok(records)
+        for _ in 0..EMPTY_FETCHES_MAX {
+            let response = self.fetch(offset, max_bytes).await?;
+            succeeded(response.error_code)?;
+            if let Some(records) = response.records.filter(|it| !it.is_empty()) {
+                return Ok(records);
+            }
+        }
+        Err(Stop::Interrupted(
+            "no records below the high watermark".to_owned(),
+        ))
     }
 
     pub(super) fn produce_request(&self, batch: Bytes) -> m::ProduceRequestData {
