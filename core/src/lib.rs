@@ -73,6 +73,8 @@ pub mod recover;
 #[doc(hidden)]
 pub mod registry;
 pub mod remote;
+#[doc(hidden)]
+pub mod replay_check;
 mod replica_manager;
 #[doc(hidden)]
 pub mod replication;
@@ -86,6 +88,8 @@ mod share;
 #[path = "../wire/src/sorted/mod.rs"]
 pub mod sorted;
 pub mod storage;
+#[cfg(test)]
+mod test_model;
 #[cfg(test)]
 mod test_requests;
 mod work;

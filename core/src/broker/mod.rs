@@ -38,6 +38,7 @@ mod polling;
 mod probe;
 mod released;
 mod repairing;
+mod replay_check;
 mod routing;
 #[doc(hidden)]
 pub mod schemas;

@@ -24,6 +24,7 @@ mod quorum_monitor;
 mod quorum_wire;
 mod registration;
 pub(crate) mod remote_logs;
+mod replay_check;
 mod request;
 mod requesters;
 mod throttles;
@@ -159,7 +160,7 @@ impl Cluster {
             quorum_timeout_ms,
             raft,
             controller,
-            agreement: Agreement::new(node_id, config.fixed),
+            agreement: Agreement::new(node_id, config.fixed, config.broker.planted),
             conditions: Conditions::default(),
             registration: config.broker.is_broker().then(|| Registration::new(config)),
             controller_requests: PendingRequests::default(),

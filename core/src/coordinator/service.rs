@@ -14,6 +14,7 @@ use crate::{
     controller::{Capability, decide::OFFSETS_TOPIC, image::Change},
     ids::ConnectionId,
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
+    replay_check::{Comparison, Files},
     replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::SlotId,
     request::{Call, RequestContext},
@@ -232,6 +233,15 @@ impl<S: Shard> Coordinator<S> {
 
     pub(crate) fn on_partition_change(&mut self, replicas: &ReplicaManager, slot: SlotId) {
         self.runtime.on_partition_change(replicas, slot);
+    }
+
+    pub(crate) fn compare_with_replay(
+        &self,
+        replicas: &ReplicaManager,
+        env: &Env<'_>,
+        files: &mut Files<'_, '_>,
+    ) -> Vec<Comparison> {
+        self.runtime.compare_with_replay(replicas, env, files)
     }
 
     pub(crate) fn on_completed(&mut self, completed: Completed) {

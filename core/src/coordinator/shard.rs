@@ -25,6 +25,7 @@ use crate::{
     ids::{ConnectionId, NodeId, Offset},
     planted::PlantedSet,
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
+    replay_check::StoredState,
     replication::Partition,
     time::{Instant, Now, Timestamp},
 };
@@ -232,6 +233,9 @@ pub(crate) trait Shard {
     fn bytes(&self) -> usize {
         0
     }
+
+    /// Lists what a load of the records so far must restore. The simulator compares it with such a load.
+    fn stored_state(&self, state: &mut StoredState);
 
     /// Returns when [`Shard::on_timeout`] is due. It stays in the past while work remains.
     fn deadline(&self) -> Option<Instant>;

@@ -27,6 +27,7 @@ pub(crate) use self::{
 use crate::{
     config::{Layers, StaticConfig},
     ids::NodeId,
+    planted::PlantedSet,
     protocol::health::Condition,
     time::Instant,
 };
@@ -42,10 +43,10 @@ pub(crate) struct Agreement {
 }
 
 impl Agreement {
-    pub(crate) fn new(node_id: NodeId, fixed: &StaticConfig) -> Self {
+    pub(crate) fn new(node_id: NodeId, fixed: &StaticConfig, planted: PlantedSet) -> Self {
         let none = Default::default();
         Self {
-            clock: Clock::new(node_id, &Layers::new(fixed, &none, &none)),
+            clock: Clock::new(node_id, &Layers::new(fixed, &none, &none), planted),
             defaults: Defaults::new(node_id, fixed),
         }
     }

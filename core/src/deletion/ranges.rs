@@ -7,6 +7,7 @@ use crate::{
         records::RemoteSegmentV1,
     },
     ids::Offset,
+    planted::{Planted, PlantedSet},
     remote::keys::ObjectName,
     time::Timestamp,
 };
@@ -35,12 +36,20 @@ pub(crate) enum LocalStep {
 }
 
 /// Only whole remote segments go, so that a disk that has part of one can upload all of it again.
-pub(crate) fn local_step(manifest: &Manifest, local_start: Offset, wanted: Offset) -> LocalStep {
+pub(crate) fn local_step(
+    manifest: &Manifest,
+    local_start: Offset,
+    wanted: Offset,
+    planted: PlantedSet,
+) -> LocalStep {
     if local_start < wanted.min(manifest.start()) {
         return LocalStep::Delete(wanted.min(manifest.start()));
     }
     match manifest.segments_from(local_start).next() {
         Some(segment) if segment.end <= wanted => LocalStep::Prove(segment),
+        None if planted.has(Planted::LOCAL_START_PASSES_MANIFEST) && local_start < wanted => {
+            LocalStep::Delete(wanted)
+        }
         _ => LocalStep::Wait,
     }
 }
@@ -72,7 +81,7 @@ pub(crate) fn expiry_ms(segment: &RemoteSegmentV1, config: TierConfig) -> Option
 
 /// No later change makes garbage live, so any committed image may decide, and a late DELETE does no harm. An object above the
 /// end of the remote log may belong to an upload in progress.
-pub(crate) fn is_garbage(image: &MetadataImage, name: ObjectName) -> bool {
+pub(crate) fn is_garbage(image: &MetadataImage, name: ObjectName, planted: PlantedSet) -> bool {
     let Some(manifest) = image.remote.get(name.partition) else {
         return image.remote.is_deleted(name.partition.topic_id);
     };
@@ -81,7 +90,7 @@ pub(crate) fn is_garbage(image: &MetadataImage, name: ObjectName) -> bool {
     }
     match owner(manifest, name) {
         Some(owner) => !owner.is_named(name.base, name.attempt),
-        None => name.offset < manifest.start(),
+        None => name.offset < manifest.start() || planted.has(Planted::RUNNING_UPLOAD_IS_GARBAGE),
     }
 }
 

@@ -25,7 +25,7 @@ struct Leader {
 
 impl Leader {
     fn new(nodes: i32, skew: i64) -> Self {
-        let clock = Agreement::new(NodeId(1), &StaticConfig::default()).clock;
+        let clock = Agreement::new(NodeId(1), &StaticConfig::default(), PlantedSet::NONE).clock;
         let mut leader = Self { clock, elapsed: 0 };
         leader.errors(0, skew, &[]);
         let members = (1..=nodes).map(NodeId).collect();
@@ -205,7 +205,7 @@ fn node_that_starts_first_decides_alone_only_after_the_wait() {
 #[test]
 fn leader_does_not_decide_alone_right_after_its_election_or_a_pause() {
     let fixed = StaticConfig::new(values(&[("seedlog.clock.jump.wait.ms", "0")])).unwrap();
-    let mut clock = Agreement::new(NodeId(1), &fixed).clock;
+    let mut clock = Agreement::new(NodeId(1), &fixed, PlantedSet::NONE).clock;
     for instant in [0, 7_200_000].map(|millis| Instant::ORIGIN.plus_millis(millis)) {
         let wall = Timestamp::from_millis(NOON + instant.since(Instant::ORIGIN).as_millis() as i64);
         clock.observe(Now { instant, wall });
@@ -442,6 +442,10 @@ fn object_of_a_generation_that_the_image_has_yet_to_see_is_no_garbage() {
             generation,
             ..ObjectName::index(&index.log, &index.segment)
         };
-        assert_eq!(is_garbage(&image, name), expected, "{generation}");
+        assert_eq!(
+            is_garbage(&image, name, PlantedSet::NONE),
+            expected,
+            "{generation}"
+        );
     }
 }

@@ -3,6 +3,7 @@
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
     ids::Epoch,
+    planted::Planted,
     protocol::{
         ErrorCode,
         messages::{
@@ -70,8 +71,9 @@ fn find(
         .partitions
         .get(slot)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let known =
-        (wanted.current_leader_epoch != NO_EPOCH).then_some(Epoch(wanted.current_leader_epoch));
+    let is_checked = wanted.current_leader_epoch != NO_EPOCH
+        && !(services.planted).has(Planted::EPOCH_LOOKUP_IGNORES_LEADER_EPOCH);
+    let known = is_checked.then_some(Epoch(wanted.current_leader_epoch));
     let requested = Epoch(wanted.leader_epoch);
     let end = partition.epoch_end(known, requested, services.planted)?;
     Ok(end.map_or(UNDEFINED, |end| (end.epoch.0, end.end_offset)))

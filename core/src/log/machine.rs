@@ -449,7 +449,7 @@ impl Log {
         self.identity.owner
     }
 
-    pub(super) const fn planted(&self) -> PlantedSet {
+    pub(crate) const fn planted(&self) -> PlantedSet {
         self.planted
     }
 

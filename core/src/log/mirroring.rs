@@ -14,7 +14,7 @@ use crate::{
 pub(crate) const CUTOVER_MARKER: i32 = i32::MIN;
 
 /// The committed metadata about a log that is or was a mirror.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MirrorHistory {
     /// Lower leader epochs are the source's.
     pub(crate) first_epoch: Epoch,

@@ -25,7 +25,11 @@ const GAP_MAX: Offset = 1 << 40;
 /// Returns the complete batches below the high watermark.
 ///
 /// No checksum covers a base offset, and a wrong one may only show in a later batch, so disorder rejects them all.
-pub(super) fn parse(records: &Bytes, high_watermark: Offset) -> Result<Vec<Batch>, FailureKind> {
+pub(super) fn parse(
+    records: &Bytes,
+    high_watermark: Offset,
+    planted: PlantedSet,
+) -> Result<Vec<Batch>, FailureKind> {
     let (mut batches, mut next, mut follows_gap) = (Vec::new(), 0, false);
     for view in BatchIter::new(records, 0).with_crc() {
         let view = match view {
@@ -44,18 +48,23 @@ pub(super) fn parse(records: &Bytes, high_watermark: Offset) -> Result<Vec<Batch
                 });
             }
         };
+
+        // Compaction may remove records from a batch, but never adds one.
         let (header, base) = (view.header(), view.header().base_offset());
         let after = header.next_offset().filter(|after| {
             next <= base && base < *after && (0..=after - base).contains(&header.count().into())
         });
         let after = after.ok_or(FailureKind::Corrupt)?;
-        if after > high_watermark {
+
+        // The source may still lose a batch above its high watermark.
+        if after > high_watermark && !planted.has(Planted::MIRROR_PASSES_HIGH_WATERMARK) {
             break;
         }
         follows_gap = base > next && !batches.is_empty();
         batches.push(Batch::split(&records.slice_ref(view.bytes())).ok_or(FailureKind::Corrupt)?);
         next = after;
     }
+
     // Only its successor or the high watermark confirms a batch after a gap. The next response starts with it.
     batches.pop_if(|_| follows_gap && next < high_watermark);
     Ok(batches)
@@ -140,6 +149,8 @@ pub(super) fn continue_at(
         } else if base - next > GAP_MAX {
             return Err(FailureKind::Corrupt);
         }
+
+        // A log has no holes, and no batch spans more offsets than a segment can index.
         while next < base {
             let to = if planted.has(Planted::ONE_FILLER_PER_GAP) {
                 base
@@ -149,8 +160,11 @@ pub(super) fn continue_at(
             touching.push(Batch::filler(batch.header(), next..to).ok_or(FailureKind::Corrupt)?);
             next = to;
         }
+        assert_eq!(batch.header().base_offset(), next, "the gap is filled");
         touching.push(batch);
         next = after;
+
+        // The rest comes with the next response, which bounds the segments that one append creates.
         if next - end > SPAN_MAX {
             break;
         }
@@ -364,7 +378,8 @@ mod tests {
 
     #[test]
     fn only_ordered_and_confirmed_batches_are_taken() {
-        let count = |bytes: Vec<u8>, end| parse(&bytes.into(), end).map(|it| it.len());
+        let count =
+            |bytes: Vec<u8>, end| parse(&bytes.into(), end, PlantedSet::NONE).map(|it| it.len());
         assert_eq!(count(bytes(&[0, 2, 4]), 5), Ok(2));
         assert_eq!(count(bytes(&[0, 8]), 20), Ok(1));
         assert_eq!(count(bytes(&[0, 8]), 10), Ok(2));
@@ -383,7 +398,7 @@ mod tests {
         {
             let mut changed = valid.clone();
             changed[at] = value;
-            let filled = parse(&changed.into(), OFFSET_MAX)
+            let filled = parse(&changed.into(), OFFSET_MAX, PlantedSet::NONE)
                 .and_then(|it| continue_at(0, it, PlantedSet::NONE));
             assert!(
                 filled

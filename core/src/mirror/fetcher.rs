@@ -266,6 +266,7 @@ impl Fetcher {
         let Some((stage, slots)) = self.choose(node, needs) else {
             return;
         };
+
         let now = host.now();
         let feeds = Vec::from_iter(slots.iter().map(|slot| &self.feeds[slot]));
         let ticket = match stage {
@@ -304,6 +305,7 @@ impl Fetcher {
                 })
             }
         };
+
         self.last_stages
             .retain(|node, _| client.cluster().brokers.contains_key(node));
         self.last_stages.insert(node, stage);
@@ -345,6 +347,8 @@ impl Fetcher {
     ) {
         let node = request.node;
         let (offsets, fetch) = decode(request.stage, response);
+
+        // The throttle counts what the source has sent, whether or not a feed still wants it.
         let partitions = fetch.iter().flat_map(|fetch| &fetch.partitions);
         let partitions = partitions.filter(|row| row.topic.0.len() <= requests::NAME_BYTES_MAX);
         let bytes: usize = partitions.clone().map(|row| row.records.len()).sum();
@@ -354,10 +358,12 @@ impl Fetcher {
         let throttle_ms = throttle_ms.clamp(0, THROTTLE_MS_MAX).unsigned_abs();
         self.throttled
             .insert(node, host.now().plus_millis(throttle_ms.into()));
+
         let rows = SortedMap::from_iter(
             partitions.map(|row| ((row.topic.0.as_str(), row.topic.1, row.index), row)),
         );
         let is_by_id = response.is_some_and(|response| response.version >= TOPIC_ID_SINCE);
+
         for slot in &request.slots {
             let Some(feed) = self.feeds.get_mut(slot) else {
                 continue;
@@ -371,6 +377,7 @@ impl Fetcher {
             } else {
                 (name.topic.as_str(), Uuid::ZERO, name.partition)
             };
+
             match (rows.get(&key), offsets.get(&name)) {
                 (Some(row), _) if row.error == 0 => {
                     let fetched = Fetched {
@@ -392,6 +399,7 @@ impl Fetcher {
                     feed.back_off(host, format!("source broker {node}: no valid response"))
                 }
             }
+
             // It has started over, perhaps because the leader has moved.
             if feed.is_new() {
                 client.forget_leader(&name);

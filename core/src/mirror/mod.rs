@@ -22,6 +22,8 @@ mod feed;
 mod fetcher;
 mod host;
 mod link;
+#[cfg(test)]
+mod model;
 mod notes;
 mod offsets_poll;
 mod patterns;

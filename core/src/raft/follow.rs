@@ -144,13 +144,17 @@ impl Raft {
                 return Ok(());
             }
         }
+
+        // An empty log may have lost entries that it acknowledged, so it must not vote before it has the leader's present ones.
         if self.is_empty() && !self.election_store.latest().is_bootstrap_voter {
             self.membership
                 .on_fetch_into_empty_log(reply.high_watermark);
         }
+
         self.role.expect_follower().set_fetched(true);
         self.membership.on_leader_seen();
         self.timing.reset_fetch_timer(cx.now.instant);
+
         let has_payload = !matches!(&reply.news, FetchOutcome::Records(parts) if parts.iter().all(Part::is_empty));
         if has_payload && self.needs_confirmation() {
             self.request_vote(cx, from, true);
@@ -160,6 +164,7 @@ impl Raft {
             let committed = reply.high_watermark.min(Some(self.log.end()));
             self.advance(cx, committed);
         }
+
         match reply.news {
             // The rest of a diverging response describes a different log, so it is ignored.
             FetchOutcome::Diverging(own) => self.truncate_to_leader(cx, own),

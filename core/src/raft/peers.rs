@@ -36,6 +36,7 @@ impl Raft {
         } else {
             None
         };
+
         if let Some(error) = error {
             // The epoch is unknown until loading has finished.
             let reply = PeerReply {
@@ -47,6 +48,7 @@ impl Raft {
             self.outbox.respond(ticket, reply);
             return;
         }
+
         let taken = match request {
             PeerRequest::Vote(request) => {
                 self.on_vote_request(cx, ticket, &request);
@@ -160,6 +162,7 @@ impl Raft {
             if reply.leader == Some(node) && never_led && !self.membership.has_voters() {
                 return self.on_named_as_leader(cx, call.to, epoch);
             }
+
             let is_follower = self.role.may_follow();
             // A prospective voter must not return to its timed-out leader just because a peer still reports it.
             let is_known = matches!(
@@ -176,6 +179,7 @@ impl Raft {
                 return Ok(());
             }
         }
+
         let (from, error) = (call.to, reply.error);
         match (call.kind, reply.body) {
             (RequestKind::Vote, ReplyBody::Vote { granted }) => {

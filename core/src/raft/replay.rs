@@ -74,6 +74,8 @@ impl Raft {
             Ok(ReadProgress::Missing) => Err(SnapshotFault::Footer),
             Err(fault) => return Err(RaftError::Storage { path, fault }),
         };
+
+        // An older snapshot may do, if the log still continues it.
         let snapshot = match decoded {
             Ok(snapshot) => snapshot,
             Err(fault) => {
@@ -85,12 +87,15 @@ impl Raft {
                 return self.next_snapshot(cx);
             }
         };
+
         if self.is_within_log(id) {
             self.check_records(&snapshot.records)?;
             self.note_snapshots(cx, (id, len), snapshot.last_timestamp);
             self.restore_snapshot(id, snapshot, false);
             return self.replay_from(cx, id.end_offset);
         }
+
+        // The log does not continue the snapshot. After an interrupted installation that is expected, and the snapshot replaces it.
         let is_own = snapshot.voters.len() == 1 && snapshot.voters.contains(self.local.key);
         if is_own && id.end_offset < self.log.start() {
             return Err(RaftError::Hole {
@@ -105,6 +110,7 @@ impl Raft {
                 snapshot: id.end_offset,
             });
         }
+
         self.check_records(&snapshot.records)?;
         self.note_snapshots(cx, (id, len), snapshot.last_timestamp);
         if let Phase::Loading(loading) = &mut self.phase {

@@ -64,10 +64,16 @@ impl Raft {
             self.respond_to_fetch(ticket, error, FetchOutcome::default());
             return Ok(());
         }
+
+        // The fetch offset acknowledges the entries below it only if the follower's log matches up to there.
         let now = cx.now.instant;
         leader.on_contact(self.membership.voters(), request.replica, now);
         let counts = outcome.is_none() || cx.planted.has(Planted::DIVERGING_FETCH_COUNTS);
         if counts {
+            debug_assert!(
+                outcome.is_some() || request.fetch.end <= log_end,
+                "a follower acknowledges only entries of this log"
+            );
             let (replica, end) = (request.replica, request.fetch.end);
             leader.on_durable(self.membership.voters(), replica, end);
             if cx.planted.has(Planted::WIPED_VOTER_COUNTS)
@@ -78,10 +84,12 @@ impl Raft {
             leader.on_fetched(replica, end, log_end, (now, cx.now.wall));
         }
         self.commit_by_majority(cx);
+
         if let Some(outcome) = outcome {
             self.respond_to_fetch(ticket, ErrorCode::None, outcome);
             return Ok(());
         }
+
         self.maybe_begin(cx)?;
         let due = now.plus_millis(request.max_wait_ms);
         self.drop_older_fetch(&request);

@@ -114,6 +114,7 @@ impl Raft {
         let Phase::Loading(loading) = &mut self.phase else {
             return Ok(Some(completion));
         };
+
         if let Some(at) = loading.removing.iter().position(|op| *op == completion.id) {
             loading.removing.swap_remove(at);
             match completion.result {
@@ -122,6 +123,7 @@ impl Raft {
             }
             return Ok(None);
         }
+
         match &mut loading.step {
             Step::Listing(op) if *op == completion.id => self.on_listing(cx, completion.result)?,
             Step::Creating(op) if *op == completion.id => self.on_created(cx, completion.result)?,
@@ -227,10 +229,13 @@ impl Raft {
         else {
             return Ok(());
         };
+
         if let Some(fault @ StateFault::Foreign) = loading.state_fault {
             let path = self.state_path();
             return Err(RaftError::Foreign { path, fault });
         }
+
+        // Only a bootstrap that never completed may start over: no peer relies on its votes or entries yet.
         let is_whole = loading.state.is_some() || !loading.has_segments;
         if self.config.is_new_identity && !is_bootstrap_incomplete {
             return Err(self.identity_lost());
@@ -244,21 +249,25 @@ impl Raft {
             let path = self.state_path();
             return Err(RaftError::State { path, fault });
         }
+
         loading.step = Step::Opening;
         for name in std::mem::take(&mut loading.temporary_files) {
             let path = self.log.dir().join(&name);
             let remove = cx.storage.submit(self.local.owner, FileOp::Remove { path });
             loading.removing.push(remove);
         }
+
         let (checkpoint, has_segments) = (loading.checkpoint, loading.has_segments);
         let snapshot = loading.untried.last().map(|(id, _)| id.end_offset);
         self.sync_parent_directory(cx);
+
         // A truncation lowers `synced-mark` but not the broker's checkpoint, which is written only periodically and at a clean
         // shutdown. A snapshot's end offset is durable too, but the log's epoch cache and indexes may not reach it.
         let synced = match checkpoint {
             Some(checkpoint) if !self.config.clean => checkpoint,
             checkpoint => checkpoint.unwrap_or(0).max(self.config.recovery_point),
         };
+
         // A log replaced by a snapshot starts at the snapshot's end, and has no segment until its first append.
         let start = snapshot.filter(|_| !has_segments).unwrap_or(0);
         let owner = self.local.owner;

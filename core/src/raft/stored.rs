@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use crate::{
-    ids::{Epoch, NodeId, Uuid},
+    ids::{Epoch, NodeId, Offset, Uuid},
     planted::PlantedSet,
+    replay_check::StoredState,
     storage::{
         Completion, FileOp, FilePath, LogDirId, OpResult, Owner, StorageFault, StorageQueue,
     },
@@ -85,11 +86,7 @@ impl StoredLog {
         if !matches!(raft.phase, Phase::Running) {
             return Err("the metadata log could not be read to its end".to_owned());
         }
-        for entry in raft.commits.uncommitted() {
-            if let Content::Data(more) = &entry.content {
-                records.extend_from_slice(more);
-            }
-        }
+        records.extend(uncommitted(&raft));
         Ok(Self {
             records,
             last: raft.last_position(),
@@ -97,6 +94,32 @@ impl StoredLog {
             state_path: raft.state_path(),
             voters: raft.voters().clone(),
         })
+    }
+
+    /// Returns a running replica's records from `applied_end` on, if all its state is durable and all committed records are applied.
+    pub(crate) fn records_from(raft: &Raft, applied_end: Offset) -> Option<Vec<Bytes>> {
+        let is_at_rest = matches!(raft.phase, Phase::Running)
+            && !raft.is_truncating_or_installing()
+            && raft.election_store.is_durable()
+            && raft.log.flushed_end() == raft.log.end();
+        (is_at_rest && applied_end == raft.commits.high_watermark()).then(|| uncommitted(raft))
+    }
+
+    /// Describes how a running replica differs from this log, apart from its records.
+    pub(crate) fn compare(&self, raft: &Raft) -> Result<(), String> {
+        let state = |epoch, last, voters| {
+            let mut state = StoredState::default();
+            state.add("the epoch", epoch);
+            state.add("the log end", last);
+            // Until the log has a voter set, the configured one is in effect.
+            if raft.membership.has_voters() {
+                state.add("the voter set", voters);
+            }
+            state
+        };
+        let memory = state(raft.epoch(), raft.last_position(), raft.voters());
+        let replayed = state(self.epoch, self.last, &self.voters);
+        memory.difference(&replayed).map_or(Ok(()), Err)
     }
 
     /// Returns the snapshot file that replaces this log with `records` and makes `voter` the whole quorum.
@@ -128,4 +151,14 @@ impl StoredLog {
         };
         (self.state_path.clone(), state.encode().into())
     }
+}
+
+fn uncommitted(raft: &Raft) -> Vec<Bytes> {
+    let mut records = Vec::new();
+    for entry in raft.commits.uncommitted() {
+        if let Content::Data(more) = &entry.content {
+            records.extend_from_slice(more);
+        }
+    }
+    records
 }

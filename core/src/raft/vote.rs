@@ -58,6 +58,8 @@ impl Raft {
             let (error, body) = rejected(error);
             return self.respond(ticket, error, body);
         }
+
+        // A pre-vote binds nobody, so it needs no write.
         let is_newer = request.epoch > self.epoch();
         if request.is_pre_vote {
             if is_newer {
@@ -66,20 +68,28 @@ impl Raft {
             let granted = self.would_vote(cx, request);
             return self.respond(ticket, ErrorCode::None, ReplyBody::Vote { granted });
         }
+
         let state = self.next_state(request.epoch);
         let granted = self.votes(cx, request, &state);
+        debug_assert!(
+            !granted || state.epoch == request.epoch,
+            "a vote is cast in the candidate's epoch"
+        );
         let vote = ElectionState {
             voted: granted.then_some(request.candidate).or(state.voted),
             is_bootstrap_voter: state.is_bootstrap_voter
                 || (granted && !self.membership.has_voters() && self.is_empty()),
             ..state
         };
+
         // Only a new epoch or a newly granted vote ends the current role.
         if is_newer || vote.voted != self.election_store.latest().voted {
             self.decide(cx, vote);
             let role = self.waiting_role();
             self.enter(cx, role);
         }
+
+        // A vote that a power loss could take back would let this replica vote twice.
         let reply = self.reply(ErrorCode::None, ReplyBody::Vote { granted });
         if granted && !cx.planted.has(Planted::VOTE_BEFORE_FSYNC) {
             self.election_store.delay(vote, ticket, reply);
@@ -182,6 +192,8 @@ impl Raft {
             self.retry_later(cx, from);
             return Ok(());
         }
+
+        // An error about identity will not change within this election, so it counts as a rejection. Any other is retried.
         let voter = self.voters().get(from).map(super::voters::Voter::key);
         let is_final = match error {
             ErrorCode::None => true,
@@ -198,6 +210,7 @@ impl Raft {
             }
             _ => false,
         };
+
         let (Role::Prospective { votes, .. } | Role::Candidate { votes }) = &mut self.role else {
             return Ok(());
         };
@@ -205,6 +218,7 @@ impl Raft {
             self.retry_later(cx, from);
             return Ok(());
         }
+
         match (error == ErrorCode::None && granted, voter) {
             (true, Some(voter)) => votes.grant(self.membership.voters(), voter),
             (true, None) => votes.confirm(from),
@@ -214,6 +228,7 @@ impl Raft {
             self.on_election_lost(cx);
             return Ok(());
         }
+
         let is_won = votes.are_enough_of(self.membership.voters());
         match &self.role {
             Role::Prospective { .. } if is_won => self.on_pre_vote_won(cx),

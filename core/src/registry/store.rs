@@ -11,7 +11,10 @@ use super::{
     records::Stored,
     unsupported::Skipped,
 };
-use crate::sorted::{SortedMap, SortedSet};
+use crate::{
+    replay_check::StoredState,
+    sorted::{SortedMap, SortedSet},
+};
 
 /// The estimated memory of an id, a version or a subject's settings, without text.
 const ENTRY_BYTES: usize = 512;
@@ -65,6 +68,19 @@ impl Store {
             self.apply(record);
         }
         is_barrier
+    }
+
+    /// Leaves out what a load may add: reservations, and the ids that it skips after a loss.
+    pub(crate) fn stored_state(&self, state: &mut StoredState) {
+        for (id, schema) in self.schemas.iter().filter(|(_, it)| !it.uses.is_empty()) {
+            let value = (schema.digest, &schema.content, &schema.uses);
+            state.add(format_args!("schema {id}"), value);
+        }
+        for (subject, versions) in &self.subjects {
+            state.add(format_args!("subject {subject}"), versions);
+        }
+        state.add("the settings", &self.settings);
+        state.add("the references", &self.referrers);
     }
 
     pub(crate) fn apply(&mut self, record: Record) {

@@ -19,7 +19,7 @@ impl ReplicaManager {
     }
 }
 
-fn history(image: &MetadataImage, key: TopicIdPartition) -> Option<MirrorHistory> {
+pub(super) fn history(image: &MetadataImage, key: TopicIdPartition) -> Option<MirrorHistory> {
     let (topic, at) = (
         image.links.topic(key.topic_id)?,
         usize::try_from(key.partition).ok()?,

@@ -13,6 +13,7 @@ mod log_manager;
 mod mirroring;
 mod reconcile;
 mod repair;
+mod replay_check;
 mod stale;
 mod stragglers;
 mod throttling;

@@ -10,6 +10,9 @@
 //! | has long turnarounds that add up to 3 T, less a quarter of the time | the same | the same |
 //! | fetches, but not this partition for 3 T | this ISR | once it has fetched its backlog |
 
+#[cfg(test)]
+mod model;
+
 use std::time::Duration;
 
 use super::SlotId;
@@ -240,18 +243,29 @@ impl Stragglers {
         others: &[NodeId],
         now: Instant,
     ) -> Verdict {
+        assert!(
+            !others.contains(&straggler.node),
+            "a straggler is not its own measure"
+        );
         let others = others
             .iter()
             .filter_map(|node| self.followers.get(node))
             .map(|it| it.longest_turnaround().max(it.silence(now)))
             .max()
             .unwrap_or_default();
+
+        // Only the time in which this partition has waited counts against the follower.
         let follower = self.followers.entry(straggler.node).or_default();
         let silence = follower.silence(now).min(now.since(straggler.since));
         follower.awaited = Some(others).filter(|_| !silence.is_zero());
-        if straggler.reviews >= REVIEWS_PER_TIMEOUT
-            && silence.saturating_sub(others) >= self.timeout
-        {
+
+        // If all followers are slow, the cause is the leader or the load, and a smaller ISR would not help.
+        let excess = if self.planted.has(Planted::STRAGGLER_JUDGED_ALONE) {
+            silence
+        } else {
+            silence.saturating_sub(others)
+        };
+        if straggler.reviews >= REVIEWS_PER_TIMEOUT && excess >= self.timeout {
             self.begin_probation(straggler.node, now);
             Verdict::Silent
         } else if follower.probation_until.is_some() {

@@ -210,6 +210,21 @@ planted! {
     B241 READ_AHEAD_EVICTS_READ_BLOCK "A remote read expects its block in the cache, although its own read-ahead may have evicted it.",
     B242 ONLY_SIMPLE_GROUPS_ARE_WATCHED "A promotion waits for a consumer that assigns its own partitions only if its group never had a member.",
     B243 PROMOTION_IGNORES_UNMATCHED_GROUPS "A promotion completes beside a group that uses its topics, if the link's pattern does not match that group.",
+    B244 BROKER_EPOCH_BEFORE_COMMIT "The controller tells a broker its epoch before the registration is committed.",
+    B245 ASSIGNMENT_BEFORE_COMMIT "The members of a classic group get their assignments before the group's record is committed.",
+    B246 PRODUCER_EPOCH_BEFORE_COMMIT "A transactional producer gets its epoch before the coordinator's record is committed.",
+    B247 TARGET_NOT_STORED "A consumer group's target assignment changes only in memory.",
+    B248 TRANSACTION_TIMEOUT_NOT_STORED "A transaction's record has Kafka's default timeout instead of its producer's.",
+    B249 SHARE_LEADER_EPOCH_NOT_STORED "The share coordinator fences a deposed partition leader only in memory.",
+    B250 EPOCH_LOOKUP_IGNORES_LEADER_EPOCH "OffsetForLeaderEpoch does not check the leader epoch that its sender knows.",
+    B251 PRODUCER_IDS_FOR_OLD_BROKER "AllocateProducerIds accepts any broker epoch.",
+    B252 SHARE_HEARTBEAT_IGNORES_EPOCH "A share group accepts a heartbeat with any earlier member epoch.",
+    B253 STRAGGLER_JUDGED_ALONE "A silent follower leaves the ISR although the other followers are as slow.",
+    B254 MINORITY_DECIDES_TIME "The quorum leader takes the time of a minority without the wait.",
+    B255 UNCONFIRMED_CLOCK_EXPIRES "State expires by a node's own clock until a majority has confirmed a time.",
+    B256 MIRROR_PASSES_HIGH_WATERMARK "A mirror takes a batch that ends above the source's high watermark.",
+    B257 RUNNING_UPLOAD_IS_GARBAGE "A sweep deletes the objects of an upload that is not committed yet.",
+    B258 LOCAL_START_PASSES_MANIFEST "A tiered replica deletes local records that no remote segment has.",
 }
 
 /// The bugs switched on in one broker, and the reductions of its internal limits.

@@ -4,7 +4,7 @@ use super::{Decision, brokers::check_broker_epoch};
 use crate::{
     controller::{Capability, image::MetadataImage, records::ProducerIdsV1},
     ids::NodeId,
-    planted::PlantedSet,
+    planted::{Planted, PlantedSet},
     protocol::{
         ErrorCode,
         messages::{AllocateProducerIdsRequestData, AllocateProducerIdsResponseData},
@@ -25,7 +25,9 @@ pub(crate) fn allocate_producer_ids(
     if !image.supports(Capability::ProducerIds) {
         return reject(ErrorCode::UnsupportedVersion);
     }
-    if let Err(error) = check_broker_epoch(image, NodeId(request.broker_id), request.broker_epoch) {
+    if let Err(error) = check_broker_epoch(image, NodeId(request.broker_id), request.broker_epoch)
+        && !planted.has(Planted::PRODUCER_IDS_FOR_OLD_BROKER)
+    {
         return reject(error.code);
     }
     let (first, len) = match planted.small_limit() {

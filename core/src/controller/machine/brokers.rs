@@ -13,9 +13,10 @@ use crate::{
             BrokerRegistrationResponseData, from_wire_uuid,
         },
         records::Record,
-        request::{ControllerReply, Ticket},
+        request::{ControllerOutput, ControllerReply, Ticket},
     },
     ids::NodeId,
+    planted::Planted,
     protocol::private::{BrokerHealth, Carrier, CurrentEpoch, ReplacedEpoch},
     time::Instant,
 };
@@ -80,7 +81,12 @@ impl Controller {
                 ..BrokerRegistrationResponseData::default()
             },
         };
-        leading.park(ticket, ControllerReply::RegisterBroker(reply));
+        let reply = ControllerReply::RegisterBroker(reply);
+        if self.planted.has(Planted::BROKER_EPOCH_BEFORE_COMMIT) {
+            (self.outputs).push_back(ControllerOutput::Reply(ticket, reply));
+        } else {
+            leading.park(ticket, reply);
+        }
         None
     }
 

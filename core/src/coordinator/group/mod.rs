@@ -59,6 +59,7 @@ use crate::{
     controller::image::{Change, ResourceKind},
     planted::PlantedSet,
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
+    replay_check::StoredState,
     replication::Partition,
     sorted::SortedMap,
     time::Instant,
@@ -418,6 +419,19 @@ impl Shard for GroupShard {
 
     fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    fn stored_state(&self, state: &mut StoredState) {
+        for (id, group) in &self.groups {
+            group.offsets.stored_state(id, state);
+            let name = format_args!("group {id}");
+            match &group.membership {
+                Membership::Absent => unreachable!("an absent group is not kept"),
+                Membership::Classic(group) => group.stored_state(name, state),
+                Membership::Consumer(group) => state.add(name, group.stored_state()),
+                Membership::Share(group) => state.add(name, group.stored_state()),
+            }
+        }
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -12,8 +12,9 @@ use crate::{
     event::Event,
     ids::Epoch,
     log::{FetchSlice, ReadError},
-    planted::Planted,
+    planted::{Planted, PlantedSet},
     protocol::ErrorCode,
+    replay_check::{Files, StoredState},
     replica_manager::{Env, ReplicaManager},
     replication::{Acks, AppendFailure, Partition, SlotId},
     sorted::SortedMap,
@@ -153,6 +154,39 @@ impl<S: Shard> Hosted<S> {
                 &mut self.effects,
             );
         }
+    }
+
+    /// Loads a second shard from the log, and compares the two. Returns `None` unless the log has all of this one's records.
+    pub(super) fn compare_with_replay(
+        &self,
+        replicas: &ReplicaManager,
+        env: &Env<'_>,
+        files: &mut Files<'_, '_>,
+    ) -> Option<Result<(), String>> {
+        let State::Active(shard, writer) = &self.state else {
+            return None;
+        };
+        let partition = replicas.partitions().get(self.slot)?;
+        let log = partition.log();
+        if writer.end() != log.end() || !self.effects.records.is_empty() {
+            return None;
+        }
+        let batches = files.batches(log, log.start())?.concat();
+
+        let mut loaded = S::new(env.cluster().layers(), [0; 32], PlantedSet::NONE);
+        if let Err(error) = Loader::new(log.start()).replay_batches(&mut loaded, &batches) {
+            return Some(Err(format!("{}: {error}", partition.name())));
+        }
+        let context = context(env, partition, self.others);
+        loaded.on_loaded(&context, &mut Effects::default());
+
+        let [memory, replayed] = [shard, &loaded].map(|shard| {
+            let mut state = StoredState::default();
+            shard.stored_state(&mut state);
+            state
+        });
+        let difference = memory.difference(&replayed);
+        Some(difference.map_or(Ok(()), |text| Err(format!("{}: {text}", partition.name()))))
     }
 
     /// Fails every waiting request. A loaded shard must be dropped afterwards.

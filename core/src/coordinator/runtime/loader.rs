@@ -153,7 +153,17 @@ impl Loader {
                 Part::File(_) => unreachable!("unsettled records are returned as bytes"),
             }
         }
-        for batch in BatchIter::new(&bytes, 0) {
+        self.replay_batches(shard, &bytes)?;
+        self.next = slice.next_offset;
+        Ok(())
+    }
+
+    pub(super) fn replay_batches(
+        &mut self,
+        shard: &mut impl Shard,
+        bytes: &[u8],
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        for batch in BatchIter::new(bytes, 0) {
             let batch = batch?;
             let header = batch.header();
             if header.attributes().is_control() {
@@ -175,7 +185,6 @@ impl Loader {
                 }
             }
         }
-        self.next = slice.next_offset;
         Ok(())
     }
 }

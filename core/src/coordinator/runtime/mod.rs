@@ -26,6 +26,7 @@ use crate::{
     },
     ids::{ConnectionId, Epoch, Offset, Uuid},
     protocol::{ClientId, ErrorCode, RequestBody, ResponseBody},
+    replay_check::{Comparison, Files},
     replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::{Partition, PartitionState, SlotId},
     sorted::{SortedMap, SortedSet},
@@ -149,6 +150,21 @@ impl<S: Shard> Runtime<S> {
 
     pub(super) fn active_shard(&self, index: i32) -> Option<&S> {
         self.shards.get(&index)?.active()
+    }
+
+    pub(super) fn compare_with_replay(
+        &self,
+        replicas: &ReplicaManager,
+        env: &Env<'_>,
+        files: &mut Files<'_, '_>,
+    ) -> Vec<Comparison> {
+        let shards = self.shards.values();
+        let results = shards.filter_map(|shard| shard.compare_with_replay(replicas, env, files));
+        let comparison = |result: Result<(), String>| Comparison {
+            machine: self.topic(),
+            difference: result.err(),
+        };
+        results.map(comparison).collect()
     }
 
     pub(super) fn poll_reply(&mut self) -> Option<Reply> {

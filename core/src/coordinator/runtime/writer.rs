@@ -55,6 +55,10 @@ impl<Task> Writer<Task> {
         }
     }
 
+    pub(super) const fn end(&self) -> Offset {
+        self.end
+    }
+
     pub(super) const fn is_full(&self) -> bool {
         self.uncommitted_bytes >= UNCOMMITTED_BYTES_MAX
     }

@@ -25,6 +25,7 @@ use crate::{
         Code, Command, Error, Outcome, Record, Reply, STATE_LIMIT, Store, TOPIC, carried, decide,
         to_response, unknown_command,
     },
+    replay_check::StoredState,
     time::Instant,
 };
 
@@ -302,6 +303,10 @@ impl Shard for RegistryShard {
 
     fn bytes(&self) -> usize {
         self.store.bytes()
+    }
+
+    fn stored_state(&self, state: &mut StoredState) {
+        self.store.stored_state(state);
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -19,6 +19,7 @@ use crate::{
     ids::{TopicIdPartition, Uuid},
     planted::{Planted, PlantedSet},
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody, private::JobPosition},
+    replay_check::StoredState,
     share::{Progress, ShareKey, StateOp, StateResult, UNSET},
     sorted::{SortedMap, SortedSet},
     time::Instant,
@@ -121,7 +122,21 @@ impl StateShard {
             number: stored.map_or(0, |it| it.number.wrapping_add(1)),
             ..next
         };
-        write(context, &key, &next, effects)?;
+        if self.planted.has(Planted::SHARE_LEADER_EPOCH_NOT_STORED) {
+            let unfenced = Snapshot {
+                leader_epoch: NO_LEADER,
+                ..next.clone()
+            };
+            write(
+                context,
+                &key,
+                if is_read { &unfenced } else { &next },
+                effects,
+            )?;
+        } else {
+            write(context, &key, &next, effects)?;
+        }
+
         let progress = if is_read {
             next.progress.clone()
         } else {
@@ -343,6 +358,13 @@ impl Shard for StateShard {
 
     fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    fn stored_state(&self, state: &mut StoredState) {
+        for (key, snapshot) in &self.snapshots {
+            state.add(format_args!("{key:?}"), snapshot);
+        }
+        state.add("the size", self.bytes);
     }
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {

@@ -77,6 +77,8 @@ impl Calls {
             .iter_mut()
             .find(|(route, _)| !self.busy.contains(route))?;
         let (node, api) = route;
+
+        // A response names its items only by their keys, so a call has each key once.
         let (mut tickets, mut transactions, mut markers) =
             (SortedMap::new(), Vec::new(), Vec::new());
         let mut room = if node == local {
@@ -97,6 +99,9 @@ impl Calls {
                 Item::ProducerId => {}
             }
         }
+
+        debug_assert!(!tickets.is_empty(), "an empty queue is removed");
+
         if queue.is_empty() {
             self.queues.remove(&route);
         } else if room == 0 && node != local {
@@ -105,6 +110,7 @@ impl Calls {
         if node != local {
             self.busy.insert(route);
         }
+
         let (version, request) = match api {
             ApiKey::AddPartitionsToTxn => (
                 5,
@@ -125,6 +131,7 @@ impl Calls {
                 ),
             ),
         };
+
         self.last_id += 1;
         self.in_flight.insert(self.last_id, (route, tickets));
         Some(BrokerCall {

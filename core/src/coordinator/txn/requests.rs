@@ -104,6 +104,7 @@ pub(super) fn apply(
         }
         RequestBody::AddOffsetsToTxn(request) => {
             txn.check((request.producer_id, request.producer_epoch))?;
+
             // The topic may only be created by the producer's FindCoordinator that follows.
             let count = context
                 .image
@@ -156,6 +157,8 @@ fn add_partitions(
             &request.v3_and_below_topics,
         ),
     };
+
+    // As in Kafka, one unknown partition fails the others too.
     let resolve = |name: &str, partition: i32| {
         let known = context.image.topic(name)?;
         known.partition(partition)?;
@@ -179,6 +182,7 @@ fn add_partitions(
         ));
     };
     txn.check(producer)?;
+
     // No transaction includes a mirror. Its leader could not acknowledge the marker, since it may have missed the cutover.
     let phase = |name: &str| context.image.mirror_phase(name);
     if partitions
@@ -195,6 +199,8 @@ fn add_partitions(
             ErrorCode::PolicyViolation
         });
     }
+
+    // A verification adds nothing, and fails for a partition that the producer has not added.
     if !batched.is_some_and(|batched| batched.verify_only) {
         txn.add(partitions, batched.is_some(), context.now.wall.as_millis());
     }

@@ -85,6 +85,8 @@ impl MarkerSender {
             if !is_active(delivery.owner.0) {
                 continue;
             }
+
+            debug_assert_eq!(delivery.in_flight, 0, "the previous round has ended");
             let mut by_leader: SortedMap<NodeId, SortedSet<TopicPartition>> = SortedMap::new();
             // A deleted partition needs no marker. A call to "no leader" fails, and is retried like any other.
             delivery.remaining.retain(|name| {
@@ -103,6 +105,7 @@ impl MarkerSender {
             if by_leader.is_empty() {
                 return Some(delivery.owner);
             }
+
             delivery.in_flight = by_leader.len();
             for (leader, partitions) in by_leader {
                 let topics = by_topic(&partitions).map(|(name, indexes)| {

@@ -11,6 +11,7 @@ use super::{
     state::{Blocked, State, Transaction},
 };
 use crate::{
+    batch::NO_PRODUCER_EPOCH,
     capacity::Capacity,
     config::{Layers, broker_keys},
     controller::{Capability, image::Change},
@@ -27,6 +28,7 @@ use crate::{
         ApiKey, ErrorCode, RequestBody, ResponseBody,
         messages::write_txn_markers_request::WritableTxnMarker,
     },
+    replay_check::StoredState,
     sorted::{SortedMap, SortedSet},
     time::Instant,
 };
@@ -129,11 +131,14 @@ impl TransactionShard {
         call: Waiting,
         effects: &mut Effects,
     ) {
+        // A producer that resumes after its id has expired is checked against the id's last holder.
         let unknown = Transaction::UNINITIALIZED;
         let before = self.entries.get(id).map_or(&unknown, |entry| &entry.txn);
         let resumed = requests::resumed_producer(&call.request).filter(|_| *before == unknown);
         let last_holder = resumed.and_then(|resumed| self.last_holders.get(id, resumed));
         let is_forgotten = last_holder.is_none();
+
+        // The request changes a copy, so that a state without room leaves no trace.
         let mut txn = last_holder.unwrap_or_else(|| before.clone());
         let mut result = requests::apply(
             &mut txn,
@@ -148,6 +153,12 @@ impl TransactionShard {
                 effects.events.push(last_holders::forgotten(id));
             }
         }
+        assert!(
+            txn.producer_id != before.producer_id || txn.epoch >= before.epoch,
+            "a producer's epoch never decreases"
+        );
+
+        // Even a blocked request may have changed the state: InitProducerId aborts the open transaction, and then waits.
         let has_grown = *before == unknown || txn.partitions.len() > before.partitions.len();
         if txn != *before {
             if *before == unknown {
@@ -173,6 +184,10 @@ impl TransactionShard {
                 value: None,
             });
         }
+        effects.is_committed |= self.planted.has(Planted::PRODUCER_EPOCH_BEFORE_COMMIT)
+            && call.request.api() == ApiKey::InitProducerId;
+
+        // A blocked request runs again when its obstacle is gone, or at its deadline.
         let may_wait = context.now.instant < call.deadline
             && self.waiting.get(id).map_or(0, VecDeque::len) < WAITING_PER_ID_MAX;
         let error = match result {
@@ -254,10 +269,19 @@ impl TransactionShard {
         if !self.entries.contains_key(id) {
             self.last_holders.remove(id);
         }
+
         txn.updated_ms = context.now.wall.as_millis();
+        let value = if self.planted.has(Planted::TRANSACTION_TIMEOUT_NOT_STORED) {
+            records::encode_value(&Transaction {
+                timeout_ms: 60_000,
+                ..txn.clone()
+            })
+        } else {
+            records::encode_value(&txn)
+        };
         effects.records.push(ShardRecord {
             key: records::encode_key(id),
-            value: Some(records::encode_value(&txn)),
+            value: Some(value),
         });
         self.activate(context, id, txn, effects);
     }
@@ -270,10 +294,12 @@ impl TransactionShard {
         txn: Transaction,
         effects: &mut Effects,
     ) {
+        // Adding a partition must not restart the transaction's timeout.
         let running = self
             .remove(id)
             .filter(|old| old.txn.state == State::Ongoing)
             .and_then(|old| old.timer);
+
         // A timestamp from a clock that is ahead must not extend the wait.
         let after = |since_ms: i64, wait_ms: i64| {
             let elapsed = context
@@ -309,6 +335,8 @@ impl TransactionShard {
                 None
             }
         };
+
+        // Idle ids have their own queue, from which eviction takes the oldest.
         if txn.state == State::Ongoing {
             self.timers
                 .extend(timer.map(|at| (at, id.clone(), Timer::Timeout)));
@@ -331,6 +359,11 @@ impl TransactionShard {
 
     fn on_state_timer(&mut self, context: &ShardContext<'_>, id: &Id, effects: &mut Effects) {
         let mut txn = self.remove(id).expect("a timer has its entry").txn;
+        assert!(
+            !txn.state.is_prepared(),
+            "a decided transaction waits for its markers without a timer"
+        );
+
         let transactional_id = id.to_string();
         if txn.state != State::Ongoing {
             let max_bytes = self.max_bytes / 8 / shard_count(context);
@@ -343,6 +376,8 @@ impl TransactionShard {
                 .events
                 .push(Event::TransactionalIdExpired { transactional_id });
         }
+
+        // The higher epoch keeps the producer from continuing a transaction whose first part is aborted.
         if self.planted.has(Planted::ABORT_WITHOUT_EPOCH_BUMP) {
             txn.prepare(false, false);
         } else {
@@ -439,6 +474,19 @@ impl Shard for TransactionShard {
 
     fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Without `last_epoch` and the last holders of expired ids, a producer that retries InitProducerId is fenced, as in Kafka.
+    fn stored_state(&self, state: &mut StoredState) {
+        for (id, entry) in &self.entries {
+            let txn = Transaction {
+                last_epoch: NO_PRODUCER_EPOCH,
+                ..entry.txn.clone()
+            };
+            state.add(format_args!("transactional id {id}"), txn);
+            state.add(format_args!("the timer of {id}"), entry.timer.is_some());
+        }
+        state.add("the size", self.bytes);
     }
 
     fn deadline(&self) -> Option<Instant> {

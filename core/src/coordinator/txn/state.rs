@@ -167,6 +167,10 @@ impl Transaction {
         is_v2: bool,
         now_ms: i64,
     ) {
+        assert!(
+            !self.state.is_prepared(),
+            "a decided transaction gains no partition"
+        );
         if self.state != State::Ongoing {
             (self.state, self.started_ms, self.is_v2) = (State::Ongoing, now_ms, is_v2);
             // The producer has its epoch, so a later InitProducerId with the one before is stale.

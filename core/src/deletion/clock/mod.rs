@@ -14,6 +14,8 @@
 
 mod comparison;
 mod conditions;
+#[cfg(test)]
+mod model;
 mod own;
 
 use self::{
@@ -23,6 +25,7 @@ use self::{
 use crate::{
     config::{Layers, broker_keys},
     ids::NodeId,
+    planted::{Planted, PlantedSet},
     protocol::private::{ClockReading, MajorityTime},
     sorted::SortedSet,
     time::{Instant, Now, Timestamp},
@@ -74,10 +77,11 @@ pub(crate) struct Clock {
     majority: Option<MajorityTime>,
     /// The offset for timestamps, while the majority contradicts this node's clock.
     correction: Option<i64>,
+    planted: PlantedSet,
 }
 
 impl Clock {
-    pub(crate) fn new(node_id: NodeId, layers: &Layers<'_>) -> Self {
+    pub(crate) fn new(node_id: NodeId, layers: &Layers<'_>, planted: PlantedSet) -> Self {
         Self {
             node_id,
             limits: Limits::read(layers).expect("static settings are validated"),
@@ -88,6 +92,7 @@ impl Clock {
             comparison: None,
             majority: None,
             correction: None,
+            planted,
         }
     }
 
@@ -104,6 +109,8 @@ impl Clock {
         let before = *own;
         own.observe(now, self.majority.map(|time| time.reached), self.limits);
         let offsets = own.offsets;
+
+        // A paused process has heard nobody, and the messages that it reads next are old.
         if before.seen_at.plus_millis(PAUSE_MS) < now.instant
             && let Some(comparison) = &mut self.comparison
         {
@@ -113,11 +120,13 @@ impl Clock {
         if before.seen_at.plus_millis(pause_ms) < now.instant {
             self.drains_until = now.instant.plus_millis(DRAIN_MS);
         }
+
         if self.limits.is_ahead(offsets.wall, before.offsets.wall) {
             // All clocks may have jumped together, and the clients' too, as after a sleep of their machine.
             self.outdated_until = now.instant.plus_millis(SAMPLE_MS + DRAIN_MS);
             self.correction = None;
         }
+
         // The two clocks round differently.
         let has_moved = offsets.wall.abs_diff(before.offsets.wall) > 1
             || offsets.steady.abs_diff(before.offsets.steady) > 1;
@@ -129,6 +138,7 @@ impl Clock {
             }
             self.compare(now.instant);
         }
+
         Now {
             wall: timestamp(self.correction.unwrap_or(offsets.wall), now.instant),
             ..now
@@ -176,6 +186,9 @@ impl Clock {
         let own = self.own.map_or(Timestamp::NONE, |own| {
             timestamp(own.offsets.earliest(), now)
         });
+        if self.majority.is_none() && self.planted.has(Planted::UNCONFIRMED_CLOCK_EXPIRES) {
+            return own;
+        }
         self.reached_time(now).min(own)
     }
 
@@ -215,7 +228,10 @@ impl Clock {
             return;
         };
         comparison.record(now, self.node_id, Some(own.offsets));
-        if let Some(time) = comparison.decide(now, self.majority, self.limits.jump_wait_ms) {
+
+        let waits = !self.planted.has(Planted::MINORITY_DECIDES_TIME);
+        let wait_ms = if waits { self.limits.jump_wait_ms } else { 0 };
+        if let Some(time) = comparison.decide(now, self.majority, wait_ms) {
             self.adopt(time);
         }
     }

@@ -5,6 +5,7 @@
 
 mod aborted;
 mod replay;
+mod replay_check;
 mod snapshot;
 mod store;
 mod table;

@@ -16,7 +16,7 @@ use crate::{
     storage::{AtomicFile, Completion, DirEntry, FaultKind, FileId, FileOp, FilePath, OpId},
 };
 
-const SNAPSHOT: &str = ".snapshot";
+pub(super) const SNAPSHOT: &str = ".snapshot";
 const MARKER: &str = ".producers";
 const INDEX: &str = ".txnindex";
 const TEMPORARY: &str = "producer-snapshot.tmp";

@@ -70,12 +70,14 @@ impl Feed {
             listed: self.progress.listed.clone(),
             was_out_of_range: self.progress.was_out_of_range,
         };
+
         let verdict = match checks::judge(self.stage, offset, &facts) {
             _ if self.stage == Stage::End && self.has_planted_id(host) => {
                 Verdict::Continue(Stage::Fetching)
             }
             verdict => verdict,
         };
+
         match verdict {
             Verdict::Continue(next) => {
                 if self.stage == Stage::Start {
@@ -153,9 +155,13 @@ impl Feed {
         {
             return Err(at(end)(FailureKind::Corrupt));
         }
-        let parsed = batches::parse(&row.records, row.high_watermark).map_err(at(offset))?;
+        let parsed = batches::parse(&row.records, row.high_watermark, host.env.io.planted)
+            .map_err(at(offset))?;
+
         // The source has accepted the fetch offset, so a higher log start is not to be trusted.
         let mut source_start = row.log_start.min(offset);
+
+        // Nothing is copied until the source has shown that it still has our last batch.
         if self.stage == Stage::Comparing {
             match parsed.iter().find(|batch| batches::end_of(batch) >= end) {
                 Some(theirs) if self.compare(host, theirs)? => self.wants_digest = false,
@@ -173,6 +179,7 @@ impl Feed {
                 source_start = end;
             }
         }
+
         let complete_now = Completeness {
             offset: end,
             time_ms: fetched.sent_ms,
@@ -184,6 +191,7 @@ impl Feed {
             });
             return Ok(());
         }
+
         self.progress.verified_in = Some(self.source_epoch());
         self.progress
             .on_source_end(host.now(), row.high_watermark, fetched.sent_ms);
@@ -191,6 +199,8 @@ impl Feed {
         if log.start() == end && !log.has_open_transaction() {
             self.progress.complete = Some(complete_now);
         }
+
+        // The source has deleted the records after our end.
         if offset > end {
             if (0..offset).contains(&row.log_start) {
                 self.back_off(host, "the source's log start has gone back".to_owned());
@@ -206,6 +216,7 @@ impl Feed {
                 return self.skip_to(host, first).map_err(at(end));
             }
         }
+
         self.copy(host, parsed, source_start).map_err(at(end))
     }
 

@@ -15,6 +15,7 @@ use crate::{
         notes::Notes,
         requests::{self, EARLIEST, LATEST},
     },
+    planted::PlantedSet,
     protocol::{
         messages::{
             DescribeConfigsRequestData, DescribeConfigsResource, DescribeLogDirsRequestData,
@@ -237,7 +238,8 @@ impl Inspection {
                     .partitions
                     .pop();
                 let row = row.filter(|row| row.error == 0)?;
-                let failure = batches::parse(&row.records, row.high_watermark).err();
+                let failure =
+                    batches::parse(&row.records, row.high_watermark, PlantedSet::NONE).err();
                 if failure == Some(FailureKind::OldFormat) {
                     notes.add(NoteKind::NotMirrored, format!(
                         "topic {} begins with batches in format v0 or v1, at which its mirror would fail; delete those records at the source, or exclude the topic and copy it with a producer",

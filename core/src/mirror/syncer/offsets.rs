@@ -293,12 +293,14 @@ impl PendingOffsets {
                 topics.entry(topic.id()).or_default().push(row);
             }
         }
+
         let sightings = self.reading.sightings.get(group).map(|sightings| {
             let seen = topics
                 .keys()
                 .filter_map(|id| Some((*id, *sightings.get(id)?)));
             Sightings(seen.collect())
         });
+
         let topics = topics
             .into_iter()
             .map(|(id, partitions)| OffsetCommitRequestTopic {

@@ -138,6 +138,8 @@ impl Adoption {
         if self.request.take_if(|it| *it == id).is_none() {
             return false;
         }
+
+        // Any other failure leaves the step as it is, and its request is repeated.
         match (&mut self.step, result) {
             (Step::ListBackups(found), Ok(page)) => {
                 let (page, count, after) = (
@@ -177,6 +179,7 @@ impl Adoption {
             (Step::Read(..), Err(StoreError::Missing)) => {}
             _ => return false,
         }
+
         match &mut self.step {
             Step::ReadBackups(left) if left.is_empty() => {
                 self.step = if self.has_gap {

@@ -174,6 +174,7 @@ impl Backups {
         partitions: &mut Partitions,
         state: CoordinatorState<'_>,
     ) {
+        // Each check reads back the latest backup of one series, in turn.
         if std::mem::take(&mut self.is_check_due) && self.checking.is_none() {
             self.checks = (self.checks + 1)
                 .checked_rem(self.uploaded.len())
@@ -184,6 +185,8 @@ impl Backups {
                 series: *series,
             });
         }
+
+        // One backup runs at a time. A series whose key is unchanged has nothing new.
         while self.uploading.is_none()
             && let Some(series) = self
                 .due
@@ -198,6 +201,7 @@ impl Backups {
             else {
                 continue;
             };
+
             let fields = match series {
                 Series::Metadata => Some(metadata(env.cluster(), &mut self.covered[1])),
                 Series::Manifest(partition) => manifest(env.cluster().image(), partition),
@@ -205,6 +209,7 @@ impl Backups {
                 Series::Schemas => state.schemas.map(|(it, _)| it.export()),
             };
             let Some(mut fields) = fields else { continue };
+
             let remote = &env.cluster().image().remote;
             match series {
                 Series::Manifest(key) => {
@@ -213,6 +218,7 @@ impl Backups {
                 Series::Metadata => self.retained.prune(|key| remote.get(key).is_some()),
                 Series::Groups(_) | Series::Schemas => {}
             }
+
             fields.push(Bytes::copy_from_slice(
                 &env.io.now.wall.as_millis().to_be_bytes(),
             ));
@@ -329,6 +335,7 @@ fn manifest(image: &MetadataImage, partition: TopicIdPartition) -> Option<Vec<By
 fn metadata(cluster: &Cluster, tiered: &mut SortedSet<TopicIdPartition>) -> Vec<Bytes> {
     let (image, mut fields) = (cluster.image(), Vec::new());
     tiered.clear();
+
     image.for_each_but_segments(&mut |mut record| {
         if let Record::RemoteLog(log) = &mut record {
             let partition = TopicIdPartition::new(log.topic_id, log.partition_id);
@@ -347,6 +354,8 @@ fn metadata(cluster: &Cluster, tiered: &mut SortedSet<TopicIdPartition>) -> Vec<
                 .filter(|_| image.supports(Capability::ManifestBackups))
                 .and_then(|it| it.last());
         }
+
+        // The store gets no secret and nothing that belongs to one broker.
         let is_included = match &record {
             Record::Config(it) if it.resource_type != ResourceKind::Topic.code() => {
                 it.resource_name.is_empty()
@@ -370,6 +379,7 @@ fn metadata(cluster: &Cluster, tiered: &mut SortedSet<TopicIdPartition>) -> Vec<
             fields.push(record.encode().expect("the record was committed").into());
         }
     });
+
     if image.supports(Capability::BrokerDefaults) {
         let record = Record::from(BrokerDefaultsV1 {
             broker_id: BrokerDefaultsV1::AGREED,

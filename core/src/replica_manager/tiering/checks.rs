@@ -261,6 +261,8 @@ impl Checks {
             return Some(false);
         };
         let (name, header) = (partition.name().clone(), Tiers::of(partition).header());
+
+        // A repair counts only once it has been read back, like the first upload.
         let (proof, was_uploaded) = match &mut check.step {
             Step::Reading(proof) => (proof, false),
             Step::ReadingAgain(proof) => (proof, true),
@@ -276,6 +278,7 @@ impl Checks {
                 return None;
             }
         };
+
         if env.io.planted.has(Planted::FAILED_READ_RESTARTS_PROOF) {
             proof.give_up_if_paused();
         }
@@ -293,6 +296,8 @@ impl Checks {
                 return Some(true);
             }
         };
+
+        // The loss is reported even if this replica can repair it, since the repair may fail.
         let is_on_disk = Tiers::of(partition).can_upload_again(&segment);
         // The index of an extension names the present blocks. Committed after a repair with other blocks, it would lose them.
         let must_wait = match leader {
@@ -310,6 +315,12 @@ impl Checks {
         if !is_on_disk || was_uploaded || must_wait {
             return Some(false);
         }
+
+        // Each check uploads at most once, so a store that keeps losing the segment causes no loop.
+        debug_assert!(
+            from < segment.end,
+            "the local log has a part of the segment"
+        );
         let may_copy = env.cluster().image().supports(Capability::RepairCopies);
         let mut upload =
             Upload::again(slot, keys, (header, segment), from, proof.index(), may_copy);
@@ -372,7 +383,13 @@ fn may_be_extended(partition: &Partition, segment: &RemoteSegmentV1) -> bool {
 impl Due {
     fn step(&self, partition: &Partition) -> LocalStep {
         let local_start = self.proven.max(partition.log().start());
-        local_step(Tiers::of(partition).manifest(), local_start, self.wanted)
+        let manifest = Tiers::of(partition).manifest();
+        local_step(
+            manifest,
+            local_start,
+            self.wanted,
+            partition.log().planted(),
+        )
     }
 }
 

@@ -277,6 +277,9 @@ impl Leader {
         let (epoch, end) = self.next_upload(partition)?;
         let tiers = Tiers::of(partition);
         let (base, uploaded_ms) = (tiers.pending_start(), env.io.now.wall.as_millis());
+
+        debug_assert!(base < end, "an upload has records");
+
         // Taking it ensures that a failed upload is never repeated under the same keys.
         let last = self.uploaded.take().filter(|it| {
             tiers.manifest().last() == Some(it.segment)
@@ -284,6 +287,7 @@ impl Leader {
                 && next_base(partition, it.segment.base) > base
                 && may_extend(it)
         });
+
         let (segment, blocks) = match last {
             Some(it) => (
                 RemoteSegmentV1 {
@@ -309,6 +313,7 @@ impl Leader {
                 Vec::new(),
             ),
         };
+
         Some((
             Index {
                 log: tiers.header(),

@@ -92,6 +92,7 @@ impl Tiering {
             .leaders
             .entry(slot)
             .or_insert_with(|| Leader::new(partition, leadership, env.io.planted));
+
         let is_ticked = leader.is_ticked();
         leader.review(env, partition, self.settings);
         plan_next_review(
@@ -99,10 +100,13 @@ impl Tiering {
             (slot, partition),
             is_ticked && leader.is_idle(partition),
         );
+
         if env.cluster().image().supports(Capability::ManifestBackups) {
             self.backups
                 .on_manifest(leader.partition, Tiers::of(partition).manifest());
         }
+
+        // Local records below the committed start are deleted already as far as clients can tell.
         let start = Tiers::of(partition)
             .manifest()
             .start()
@@ -110,9 +114,11 @@ impl Tiering {
         if start > partition.log().start() {
             log_starts.want(slot, start);
         }
+
         if !self.uploads.running.contains_key(&slot) && leader.enqueue(partition) {
             self.uploads.queue.push_back(slot);
         }
+
         let proposal = leader.proposal(partition);
         let doomed = proposal.map(|it| leader::planted_deletions(partition, &it, env.io.planted));
         if proposal.is_some() {
@@ -122,6 +128,8 @@ impl Tiering {
         if leader.adoption.is_some() {
             self.searches.add(slot);
         }
+
+        // These need the partitions mutably, so they come after all decisions.
         if leader.needs_flush(partition) {
             partitions.mark_dirty(slot);
         }

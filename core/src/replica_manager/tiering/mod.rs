@@ -10,6 +10,8 @@ mod backup;
 mod checks;
 mod leader;
 mod leading;
+#[cfg(test)]
+mod model;
 mod producer_state;
 mod proposals;
 mod retained;
@@ -237,8 +239,7 @@ impl Tiering {
             .running
             .values_mut()
             .for_each(|upload| upload.on_result(now, id, result));
-        let (image, store) = (env.cluster().image(), partitions.store());
-        (self.sweeper).on_result(image, &mut self.backups, store, id, result);
+        (self.sweeper).on_result(env, &mut self.backups, partitions.store(), id, result);
         if let Some(keys) = partitions.store().keys() {
             self.sweeper
                 .add(self.backups.on_result(env, keys, id, result));

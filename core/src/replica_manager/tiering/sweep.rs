@@ -3,13 +3,13 @@
 use super::backup::Backups;
 use crate::{
     capacity::Capacity,
-    controller::image::MetadataImage,
     deletion::is_garbage,
     planted::PlantedSet,
     remote::{
         Store, StoreOp, StoreResult,
         keys::{Keys, backup_series, manifest_topic},
     },
+    replica_manager::Env,
     sorted::SortedSet,
     time::Instant,
 };
@@ -114,7 +114,7 @@ impl Sweeper {
 
     pub(super) fn on_result(
         &mut self,
-        image: &MetadataImage,
+        env: &Env<'_>,
         backups: &mut Backups,
         store: &Store,
         id: u64,
@@ -129,7 +129,7 @@ impl Sweeper {
             Ok(page) if is_listing => {
                 self.failed_lists = 0;
                 let keys = store.keys().expect("the store was listed");
-                sweep.on_page(image, backups, keys, &String::from_utf8_lossy(page));
+                sweep.on_page(env, backups, keys, &String::from_utf8_lossy(page));
             }
             Ok(_) => self.failed_deletes = 0,
             Err(_) if is_listing => {
@@ -147,17 +147,23 @@ impl Sweeper {
 }
 
 impl Sweep {
-    fn on_page(&mut self, image: &MetadataImage, backups: &mut Backups, keys: &Keys, page: &str) {
+    fn on_page(&mut self, env: &Env<'_>, backups: &mut Backups, keys: &Keys, page: &str) {
+        let image = env.cluster().image();
         self.is_listed = true;
         for key in page.lines() {
+            // A store that ignores the prefix or the position must neither widen the sweep nor keep it from ending.
             if key <= self.after.as_str() || !key.starts_with(&self.prefix) {
                 continue;
             }
             key.clone_into(&mut self.after);
             self.keys += 1;
             self.is_listed = false;
+
             match keys.parse(key) {
-                Some(name) if is_garbage(image, name) && !backups.defers_deletion(image, name) => {
+                Some(name)
+                    if is_garbage(image, name, env.io.planted)
+                        && !backups.defers_deletion(image, name) =>
+                {
                     self.garbage.push(key.to_owned())
                 }
                 // Expired segments come first, so the sweep of one partition need not list the rest.

@@ -197,11 +197,15 @@ impl Upload {
         if !self.is_wanted(partitions) || self.puts.iter().any(|it| it.failures > RETRIES_MAX) {
             return Progress::Failed;
         }
+
+        // A retry repeats the same key and bytes, so a late copy of the first attempt does no harm.
         for put in &mut self.puts {
             if put.retry_at.take_if(|at| *at <= now).is_some() {
                 put.id = partitions.store().submit(put.op.clone());
             }
         }
+
+        // Nothing more is read while a PUT is failing, which bounds the memory of a stuck upload.
         if matches!(self.step, Step::Ready)
             && self.puts.iter().all(|it| it.failures == 0)
             && !Capacity::PutBytes.is_full(env.io.planted, partitions.store().put_bytes())
@@ -214,8 +218,14 @@ impl Upload {
                 _ => self.read(env, partitions),
             };
         }
+
+        // The index goes last: its presence tells a restore that the chunks were stored.
         match std::mem::replace(&mut self.step, Step::Paused(now)) {
             Step::Read(Ok(slice)) if slice.size > 0 || self.filled_bytes() > 0 => {
+                debug_assert!(
+                    slice.next_offset <= self.end,
+                    "an upload reads only committed records"
+                );
                 if let Some((throttle, rate)) = throttle {
                     throttle.charge(now, rate, slice.size);
                 }

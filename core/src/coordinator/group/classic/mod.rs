@@ -8,6 +8,8 @@
 mod join;
 mod rebalance;
 
+use std::fmt::Display;
+
 pub(super) use self::{join::Join, rebalance::check_sync_protocol};
 use super::{
     ENTRY_BYTES, Id,
@@ -22,6 +24,7 @@ use crate::{
     coordinator::shard::ReplyToken,
     planted::Planted,
     protocol::{ErrorCode, consumer},
+    replay_check::StoredState,
     sorted::{SortedMap, SortedSet},
 };
 
@@ -97,6 +100,22 @@ impl ClassicGroup {
 
     pub(super) const fn metadata(&self) -> &GroupMetadata {
         &self.metadata
+    }
+
+    /// A load during a rebalance returns to the last stable generation. Of a member's protocols, only the selected one is stored.
+    /// A group that never had a member may be stored only as its offsets, and go with them.
+    pub(super) fn stored_state(&self, name: impl Display, state: &mut StoredState) {
+        let never_had_member = self.metadata == GroupMetadata::default();
+        if never_had_member || !(self.is_empty() || self.is_stable()) {
+            return state.allow_any(name);
+        }
+        let mut metadata = self.metadata.clone();
+        let protocol = metadata.protocol.clone().unwrap_or_default();
+        for member in metadata.members.values_mut() {
+            let selected = member.protocols.metadata(Some(&protocol));
+            member.protocols = [(protocol.clone(), selected)].into_iter().collect();
+        }
+        state.add(name, metadata);
     }
 
     pub(super) fn len(&self) -> usize {

@@ -149,6 +149,7 @@ impl ClassicGroup {
         } else if self.is_leader(&id) {
             let stored = self.store_assignment(step, request);
             self.release_syncs(step, stored);
+            step.effects.is_committed |= step.planted.has(Planted::ASSIGNMENT_BEFORE_COMMIT);
             if stored.is_err() {
                 self.rebalance(step, "assignment too large to store", Some(&id));
             }

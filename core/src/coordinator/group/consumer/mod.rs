@@ -147,6 +147,19 @@ impl ConsumerGroup {
         }
     }
 
+    /// Leaves out pending member ids, which a client requests again, and the connection that has each assignment.
+    pub(super) fn stored_state(&self) -> impl std::fmt::Debug {
+        let members = self.roster.members.iter();
+        let members = members.map(|(id, it)| (id, &it.metadata, &it.target, &it.current));
+        (
+            self.group,
+            self.target,
+            Vec::from_iter(members),
+            self.subscribed_topics(),
+            self.roster.bytes,
+        )
+    }
+
     pub(super) fn len(&self) -> usize {
         self.roster.members.len()
     }

@@ -17,6 +17,7 @@ use crate::{
         subscriptions::SharedTopics,
     },
     ids::{TopicIdPartition, Uuid},
+    planted::Planted,
     sorted::{SortedMap, SortedSet, StableSort},
 };
 
@@ -180,7 +181,9 @@ impl ConsumerGroup {
             }
         }
         for (id, record, target) in changes {
-            step.append([record]);
+            if !step.planted.has(Planted::TARGET_NOT_STORED) {
+                step.append([record]);
+            }
             self.roster.update(&id, |member| member.target = target);
         }
         self.target = TargetEpoch {

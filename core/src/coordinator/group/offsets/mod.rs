@@ -26,6 +26,7 @@ use super::{
 use crate::{
     controller::image::MetadataImage,
     ids::{Offset, TopicName, TopicPartition, Uuid},
+    replay_check::StoredState,
     sorted::{SortedMap, SortedSet},
 };
 
@@ -58,6 +59,15 @@ impl Offsets {
                 (TopicPartition { topic, partition }, committed.offset)
             })
         })
+    }
+
+    pub(super) fn stored_state(&self, group: &str, state: &mut StoredState) {
+        for (topic, partitions) in &self.topics {
+            state.add(format_args!("{group}'s offset in {topic}"), partitions);
+        }
+        for (key, commits) in &self.pending {
+            state.add(format_args!("{group}'s pending offset in {key:?}"), commits);
+        }
     }
 
     fn has_topic(&self, topic: &Id) -> bool {

@@ -95,6 +95,10 @@ impl Jobs {
         self.checked = None;
     }
 
+    pub(super) const fn topics(&self) -> &StateTopics {
+        &self.topics
+    }
+
     pub(super) fn topic_ids(&self) -> impl Iterator<Item = Uuid> {
         self.topics.keys().copied()
     }

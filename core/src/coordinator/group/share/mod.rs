@@ -33,6 +33,7 @@ use crate::{
     controller::image::MetadataImage,
     coordinator::shard::Caller,
     ids::TopicIdPartition,
+    planted::Planted,
     protocol::{
         ErrorCode, KafkaString,
         messages::{
@@ -178,6 +179,12 @@ impl ShareGroup {
         group
     }
 
+    /// Leaves out the assignment and the members' epochs. No member owns a partition, so a load may assign anew.
+    pub(super) fn stored_state(&self) -> impl std::fmt::Debug {
+        let members = self.members.iter().map(|(id, it)| (id, &it.metadata));
+        (self.epoch, Vec::from_iter(members), self.jobs.topics())
+    }
+
     pub(super) fn len(&self) -> usize {
         self.members.len()
     }
@@ -277,6 +284,7 @@ impl ShareGroup {
         match self.members.get_key_value(id) {
             Some((id, member)) => {
                 if epoch > 0
+                    && !step.planted.has(Planted::SHARE_HEARTBEAT_IGNORES_EPOCH)
                     && member
                         .epochs
                         .map_or(epoch > self.epoch, |known| !known.contains(&epoch))

@@ -1,0 +1,103 @@
+//! Compares a log's producer state with its latest snapshot plus the batches after it.
+//!
+//! | may differ | why |
+//! | --- | --- |
+//! | Memory lacks an idle producer, its older batches or its coordinator epoch | Expiry and eviction write nothing |
+//! | The time of the last append | A replay takes its own time, which only delays an expiry |
+//! | The offset of the last marker | It only guards requests in flight |
+//! | Aborted transactions below the log start | They go with their segment |
+
+use super::{
+    aborted::AbortedIndex,
+    is_tracked, segment_of, snapshot,
+    store::{SNAPSHOT, index_path, snapshot_path},
+    table::{ProducerEntry, ProducerTable},
+    undeleted,
+};
+use crate::{
+    batch::{BatchHeader, HEADER_SIZE, Marker},
+    log::{Log, segment::parse_name},
+    planted::PlantedSet,
+    replay_check::{Files, StoredState},
+};
+
+impl Log {
+    /// Returns `None` for a log without producers, and while its files are being changed.
+    pub(crate) fn compare_producers(
+        &self,
+        files: &mut Files<'_, '_>,
+    ) -> Option<Result<(), String>> {
+        let running = self.producer_state();
+        if running.is_loading() || !running.is_idle() || running.store.pending().is_some() {
+            return None;
+        }
+        let (table, aborted) = self.load_producers(files)?;
+
+        let state = |table: &ProducerTable, aborted: &AbortedIndex| {
+            let mut state = StoredState::default();
+            state.add("the set of open transactions", &table.unstable.open);
+            for txn in aborted.ending_from(self.start()) {
+                let name = format_args!("the abort at offset {}", txn.last_offset);
+                state.add(name, (txn.producer_id, txn.first_offset));
+            }
+            state
+        };
+        let memory = state(&running.table, &running.aborted);
+        let difference = memory.difference(&state(&table, &aborted)).or_else(|| {
+            running.table.iter().find_map(|(id, entry)| {
+                let replayed = table.get(id);
+                let is_restored = replayed.is_some_and(|replayed| covers(replayed, entry));
+                (!is_restored)
+                    .then(|| format!("producer {id} is {entry:?}, and {replayed:?} after a replay"))
+            })
+        });
+        Some(difference.map_or(Ok(()), Err))
+    }
+
+    fn load_producers(&self, files: &mut Files<'_, '_>) -> Option<(ProducerTable, AbortedIndex)> {
+        let first_batch = self.producer_state().store.first_offset()?;
+        let first_segment = self.segments().first()?.base;
+        let listing = files.list(self.dir())?;
+        let names = listing.iter().filter_map(|entry| parse_name(&entry.name));
+        let latest = names
+            .filter(|(offset, suffix)| *suffix == SNAPSHOT && *offset >= first_segment)
+            .map(|(offset, _)| offset)
+            .max();
+
+        let mut table = ProducerTable::default();
+        let mut aborted = AbortedIndex::default();
+        if let Some(offset) = latest {
+            let digests;
+            let file = files.read(snapshot_path(self.dir(), offset))?;
+            (table, digests) = snapshot::decode(&file, offset)?;
+            for digest in undeleted(digests, self.segments(), self.end()).iter().rev() {
+                let content = files.read(index_path(self.dir(), digest.base))?;
+                aborted.load(*digest, &content).then_some(())?;
+            }
+        }
+
+        let from = latest.unwrap_or_else(|| first_segment.max(first_batch));
+        for batch in files.batches(self, from)? {
+            let header = BatchHeader::read(&batch).ok()?;
+            if !is_tracked(header) {
+                continue;
+            }
+            let marker = Marker::read(header, &batch[HEADER_SIZE..]);
+            if let Some(mirror) = self.mirror_history() {
+                table.set_mirrored(mirror.is_mirrored(header, marker), PlantedSet::NONE);
+            }
+            if let Some(txn) = table.apply(header, marker, 0) {
+                aborted.push(segment_of(self.segments(), txn.last_offset), txn);
+            }
+        }
+        Some((table, aborted))
+    }
+}
+
+/// Returns whether a replay has restored all that memory knows of a producer.
+fn covers(replayed: &ProducerEntry, memory: &ProducerEntry) -> bool {
+    replayed.epoch == memory.epoch
+        && replayed.transaction_start == memory.transaction_start
+        && replayed.batches().starts_with(memory.batches())
+        && [-1, replayed.coordinator_epoch].contains(&memory.coordinator_epoch)
+}

@@ -1,0 +1,151 @@
+//! Lets the simulator compare a running machine with one that is loaded from its files.
+//!
+//! | machine | compared | may differ, and why |
+//! | --- | --- | --- |
+//! | Raft and the metadata | epoch, log end, voters, the whole image | role, timers and sessions: an election renews them |
+//! | coordinators | see each `Shard::stored_state` | timers and waiting requests: a load renews them |
+//! | producers | epochs, cached batches, open and aborted transactions | see `log/producers/replay_check.rs` |
+//! | tiering, mirrors | a replica's copies of its manifest and its mirror history | uploads and fetches in flight: a leader starts over |
+//!
+//! A machine whose files are being changed is left out, since its memory is then ahead of them.
+
+use std::fmt::{Debug, Display};
+
+use bytes::Bytes;
+
+use crate::{
+    batch::BatchIter,
+    ids::Offset,
+    log::Log,
+    sorted::SortedMap,
+    storage::{DirEntry, FileId, FileOp, FilePath, OpResult, StorageFault},
+};
+
+/// Performs a file operation at once. It must drop every write.
+pub type Perform<'disk> = dyn FnMut(FileOp) -> Result<OpResult, StorageFault> + 'disk;
+
+/// The result for one machine.
+#[derive(Debug)]
+pub struct Comparison {
+    /// The kind of machine.
+    pub machine: &'static str,
+    /// The first difference.
+    pub difference: Option<String>,
+}
+
+/// The part of a machine's state that a load must restore, as named values.
+#[derive(Debug, Default)]
+pub(crate) struct StoredState(SortedMap<String, Option<String>>);
+
+impl StoredState {
+    pub(crate) fn add(&mut self, name: impl Display, value: impl Debug) {
+        self.0.insert(name.to_string(), Some(format!("{value:?}")));
+    }
+
+    /// Lets a value differ, or be missing on the other side.
+    pub(crate) fn allow_any(&mut self, name: impl Display) {
+        self.0.insert(name.to_string(), None);
+    }
+
+    /// Describes the first value that `replayed` has otherwise.
+    pub(crate) fn difference(&self, replayed: &Self) -> Option<String> {
+        self.0.keys().chain(replayed.0.keys()).find_map(|name| {
+            let memory = self.text(name)?;
+            let replay = replayed.text(name)?;
+            (memory != replay).then(|| format!("{name} is {memory}, and {replay} after a replay"))
+        })
+    }
+
+    /// Returns `None` for a value that may differ.
+    fn text(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map_or(Some("missing"), Option::as_deref)
+    }
+}
+
+/// Reads whole files.
+pub(crate) struct Files<'call, 'disk>(&'call mut Perform<'disk>);
+
+impl<'call, 'disk> Files<'call, 'disk> {
+    pub(crate) const fn new(perform: &'call mut Perform<'disk>) -> Self {
+        Self(perform)
+    }
+
+    pub(crate) fn list(&mut self, dir: &FilePath) -> Option<Vec<DirEntry>> {
+        match (self.0)(FileOp::List { dir: dir.clone() }) {
+            Ok(OpResult::Listing(entries)) => Some(entries),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn read(&mut self, path: FilePath) -> Option<Bytes> {
+        let file = FileId(0);
+        let open = FileOp::Open {
+            file,
+            path,
+            create: false,
+        };
+        (self.0)(open).ok()?;
+
+        let read = FileOp::Read {
+            file,
+            at: 0,
+            len: u32::MAX,
+        };
+        match (self.0)(read) {
+            Ok(OpResult::Data(bytes)) => Some(bytes),
+            _ => None,
+        }
+    }
+
+    /// Returns the batches of a log that end at or after `from`; `None` while its segments are being written or replaced.
+    pub(crate) fn batches(&mut self, log: &Log, from: Offset) -> Option<Vec<Bytes>> {
+        let listing = self.list(log.dir())?;
+        let is_swapping = listing.iter().any(|entry| entry.name.ends_with(".swap"));
+        if is_swapping || !log.is_appendable() || log.written_end() != log.end() {
+            return None;
+        }
+
+        let mut batches = Vec::new();
+        for (base, size) in log.segments_from(from).filter(|(_, size)| *size > 0) {
+            let content = self.read(log.dir().join(&format!("{base:020}.log")))?;
+            if content.len() as u64 != size {
+                return None;
+            }
+            for batch in BatchIter::new(&content, 0) {
+                let batch = batch.ok()?;
+                if batch.header().last_offset()? >= from {
+                    batches.push(content.slice_ref(batch.bytes()));
+                }
+            }
+        }
+        Some(batches)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_and_missing_values_differ_unless_one_side_allows_any() {
+        let state = |values: &[(&str, i32)]| {
+            let mut state = StoredState::default();
+            for (name, value) in values {
+                state.add(name, value);
+            }
+            state
+        };
+        let mut memory = state(&[("a", 1), ("b", 2)]);
+        assert_eq!(memory.difference(&state(&[("a", 1), ("b", 2)])), None);
+        assert_eq!(
+            memory.difference(&state(&[("a", 1), ("b", 3)])).unwrap(),
+            "b is 2, and 3 after a replay"
+        );
+        assert_eq!(
+            state(&[]).difference(&memory).unwrap(),
+            "a is missing, and 1 after a replay"
+        );
+        memory.allow_any("b");
+        assert_eq!(memory.difference(&state(&[("a", 1)])), None);
+    }
+}
