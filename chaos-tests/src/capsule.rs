@@ -102,7 +102,7 @@ impl Capsule {
         {
             scenario = seedlog_sim::nemesis::with_operator_faults(scenario, self.seed);
         }
-        scenario
+        scenario.stale_twins()
     }
 
     /// Runs the capsule. If it differs from its seed's run, the replay command includes the whole capsule.

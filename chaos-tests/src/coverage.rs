@@ -4,6 +4,7 @@ use seedlog_core::{
     capacity::Capacity,
     protocol::{ApiKey, Listener},
 };
+use seedlog_sim::checker::twin_event;
 
 use crate::swarm::Family;
 
@@ -30,6 +31,7 @@ const JOBS: &[&str] = &[
     "transaction-timed-out",
     "transactional-id-expired",
     "completion-batch",
+    "compared-with-replay",
     "lasting-fault-endured",
     "admin-on-plain-topic",
     "admin-on-compacted-topic",
@@ -77,7 +79,9 @@ pub(crate) fn required(family: Family) -> Vec<&'static str> {
     let jobs = JOBS
         .iter()
         .chain(CLUSTER_JOBS.iter().filter(|_| is_cluster));
+    let twins = apis.clone().filter_map(|api| twin_event(*api));
     apis.map(|api| api.spec().name)
+        .chain(twins)
         .chain(jobs.copied())
         .collect()
 }

@@ -315,6 +315,15 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B241, &["NoPanic"]),
     single(Planted::B242, &["GroupCommits"]),
     single(Planted::B243, &["GroupLeftBehind"]),
+    single(Planted::B244, &["WriteAhead"]),
+    single(Planted::B245, &["WriteAhead"]),
+    single(Planted::B246, &["WriteAhead"]),
+    single(Planted::B247, &["MemoryReplay"]),
+    single(Planted::B248, &["MemoryReplay"]),
+    single(Planted::B249, &["MemoryReplay"]),
+    cluster(Planted::B250, &["StaleRequest"]),
+    cluster(Planted::B251, &["StaleRequest"]),
+    single(Planted::B252, &["StaleRequest"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {
@@ -336,8 +345,12 @@ const fn cluster(bug: Planted, checkers: &'static [&'static str]) -> Drill {
 /// Runs a seed of a swarm with a bug planted, or with none.
 #[must_use]
 pub fn run(family: Family, seed: u64, bug: Option<Planted>) -> Report {
+    run_without(family, seed, bug, None)
+}
+
+fn run_without(family: Family, seed: u64, bug: Option<Planted>, check: Option<&str>) -> Report {
     let planted = bug.map_or(PlantedSet::NONE, PlantedSet::only);
-    let scenario = family.scenario(seed, planted);
+    let scenario = family.scenario(seed, planted).without_check(check);
     let report = scenario.run_watched(seed, &today(), &seeds::watch());
     with_seed_commands(report, family, bug)
 }
@@ -412,6 +425,18 @@ pub struct Search {
 pub fn survey(
     drill: &'static Drill,
     search: &Search,
+    fails_anyway: impl FnMut(u64) -> bool,
+) -> Survey {
+    survey_without(drill, search, None, fails_anyway)
+}
+
+/// Like [`survey`], with one of the checks WriteAhead, MemoryReplay and StaleRequest turned off.
+#[doc(hidden)]
+#[must_use]
+pub fn survey_without(
+    drill: &'static Drill,
+    search: &Search,
+    check: Option<&str>,
     mut fails_anyway: impl FnMut(u64) -> bool,
 ) -> Survey {
     let mut survey = Survey {
@@ -420,7 +445,7 @@ pub fn survey(
         found: BTreeMap::new(),
         mute: BTreeSet::new(),
     };
-    let make = |seed| run(drill.family, seed, Some(drill.bug));
+    let make = |seed| run_without(drill.family, seed, Some(drill.bug), check);
     let mut take = |report: &Report| {
         survey.seeds += 1;
         if let Some(checker) = drill.first_checker(report) {

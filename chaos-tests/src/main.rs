@@ -157,6 +157,9 @@ struct DrillArguments {
     /// Move on once this many seeds have detected the bug; by default all seeds run.
     #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
     enough: usize,
+    /// Turn this check off, to see what the others find.
+    #[arg(long, value_parser = ["WriteAhead", "MemoryReplay", "StaleRequest"])]
+    without: Option<String>,
     /// Number of threads; defaults to the number of cores.
     #[arg(long)]
     jobs: Option<usize>,
@@ -453,7 +456,7 @@ fn run_drill(arguments: &DrillArguments) -> Outcome {
     let mut without = BTreeMap::new();
     let mut all = true;
     for drill in drills {
-        let survey = drill::survey(drill, &search, |seed| {
+        let survey = drill::survey_without(drill, &search, arguments.without.as_deref(), |seed| {
             *without
                 .entry(seed)
                 .or_insert_with(|| !drill::run(family, seed, None).is_ok())

@@ -62,7 +62,7 @@ impl Family {
         let scenario = self.without_lasting_faults(seed, planted);
         let scenario = nemesis::with_lasting_faults(scenario, seed);
         let scenario = nemesis::with_setting_changes(nemesis::with_meetings(scenario, seed), seed);
-        nemesis::with_small_capacities(scenario, seed)
+        nemesis::with_small_capacities(scenario, seed).stale_twins()
     }
 
     /// Draws the scenario of a swarm seed without lasting faults and the layers after them, which may displace what a regression test

@@ -136,3 +136,17 @@ fn tiered_seeds_restore_adopt_and_disable() {
     }
     panic!("no seed had {left:?}");
 }
+
+/// Nine readers skip lost segments through an index cache that holds four results.
+#[test]
+fn readers_of_lost_segments_advance_through_a_full_cache() {
+    drill::run(Family::Single, 0x3f6, None).assert_ok();
+}
+
+/// The wall clock jumps between two commits of a group, which a link sees on either side of a restart.
+#[test]
+fn promotion_does_not_depend_on_the_wall_clock() {
+    for seed in [0x4c5, 0x4d5] {
+        drill::run(Family::Single, seed, None).assert_ok();
+    }
+}

@@ -276,6 +276,18 @@ fn read_varint(bytes: &mut &[u8]) -> Option<i64> {
     None
 }
 
+/// Returns a single batch with its producer epoch lowered by one; `None` if there is no such epoch.
+pub(crate) fn with_previous_producer_epoch(batch: &[u8]) -> Option<Bytes> {
+    BatchHeader::read(batch).filter(|header| header.size == batch.len())?;
+    let epoch = Some(i16::from_be_bytes(field(batch, 51)?)).filter(|epoch| *epoch > 0)?;
+
+    let mut changed = batch.to_vec();
+    changed[51..53].copy_from_slice(&(epoch - 1).to_be_bytes());
+    let crc = crc32c::crc32c(&changed[21..]);
+    changed[17..21].copy_from_slice(&crc.to_be_bytes());
+    Some(changed.into())
+}
+
 fn field<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..at + N)?.try_into().ok()
 }

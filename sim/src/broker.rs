@@ -12,6 +12,7 @@ use seedlog_core::{
     ids::ConnectionId,
     protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
+    replay_check::{Comparison, Perform},
     replication::{FlushPolicy, PartitionState},
     storage::RecordBuffer,
     time::{Instant, Now},
@@ -184,6 +185,10 @@ impl Node for Today {
 
     fn on_send_progress(&mut self, now: Now, connection: ConnectionId) {
         self.sockets.on_send_progress(now.instant, connection);
+    }
+
+    fn compare_with_replay(&mut self, perform: &mut Perform<'_>) -> Vec<Comparison> {
+        self.broker.compare_with_replay(perform)
     }
 
     fn client_memory(&self) -> usize {

@@ -7,6 +7,7 @@ use seedlog_core::{
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
     protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
+    replay_check::{Comparison, Perform},
     time::{Instant, Now},
 };
 
@@ -62,6 +63,12 @@ pub trait Node {
     /// Notes that a connection has taken a part of its responses.
     #[doc(hidden)]
     fn on_send_progress(&mut self, _now: Now, _connection: ConnectionId) {}
+
+    /// Compares its memory with what it would load from the files that `perform` reads.
+    #[doc(hidden)]
+    fn compare_with_replay(&mut self, _perform: &mut Perform<'_>) -> Vec<Comparison> {
+        Vec::new()
+    }
 
     /// Returns the bytes that it holds for clients: requests, responses, reads and downloads.
     #[doc(hidden)]

@@ -21,6 +21,8 @@ pub struct Checkers {
     diff: ProbeDiff,
     /// When the checkers last saw all disks, and the committed end of the metadata log then.
     disks_seen: (SimTime, i64),
+    /// The check that a drill has turned off.
+    omitted: Option<String>,
 }
 
 impl Checkers {
@@ -34,12 +36,27 @@ impl Checkers {
             results: Results::default(),
             diff: ProbeDiff::default(),
             disks_seen: (SimTime::START, 0),
+            omitted: None,
         }
     }
 
     pub(crate) fn with_applications(mut self, applications: ApplicationCheckers) -> Self {
         self.applications = applications;
         self
+    }
+
+    pub(crate) fn without(mut self, name: Option<&str>) -> Self {
+        self.omitted = name.map(str::to_owned);
+        self
+    }
+
+    pub(crate) fn is_on(&self, name: &str) -> bool {
+        self.omitted.as_deref() != Some(name)
+    }
+
+    /// Whether a check that the cluster runs itself may report. A copy of the cluster has only NoPanic.
+    pub(crate) fn is_checking(&self, name: &str) -> bool {
+        self.checkers.len() > 1 && self.is_on(name)
     }
 
     /// Shows the application checkers an observation. They also decide when a run ends, so they follow it even with checkers off.

@@ -8,6 +8,8 @@ use std::{collections::BTreeMap, fmt};
 use seedlog_core::event::Event;
 
 pub use self::dispatch::Checkers;
+#[doc(hidden)]
+pub use self::exchanges::twin_event;
 pub(crate) use self::{
     application::ApplicationCheckers,
     convergence::check_converged,
@@ -37,6 +39,7 @@ mod convergence;
 mod dispatch;
 mod duplicate;
 mod durability;
+pub(crate) mod exchanges;
 mod exemptions;
 mod expiry;
 mod failed_disk;

@@ -109,6 +109,10 @@ impl LateRequests {
         self.clients_without_retries.insert(End::Client(client));
     }
 
+    pub(super) fn has_login(&self, link: LinkId) -> bool {
+        self.links_with_login.contains(&link)
+    }
+
     fn keep(&mut self, kind: Kind, mut sample: Sample, stream: &mut Stream) {
         let samples = self.samples.entry(kind).or_default();
         let is_recent = |it: &&mut Sample| {

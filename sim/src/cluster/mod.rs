@@ -32,6 +32,7 @@ mod copy;
 mod corruption;
 mod devices;
 mod disasters;
+mod exchanges;
 pub(crate) mod fault_budget;
 mod fault_targets;
 mod forced_quorum;
@@ -41,6 +42,7 @@ mod inject;
 mod lasting_faults;
 mod late_requests;
 mod lost_objects;
+mod memory_replay;
 mod naming;
 mod node_side;
 mod operator_faults;
@@ -99,6 +101,8 @@ pub struct Cluster {
     topics: Vec<TopicPlan>,
     tally: Tally,
     taps: taps::Taps,
+    exchanges: exchanges::Exchanges,
+    memory_replay: memory_replay::MemoryReplay,
     disasters: disasters::Disasters,
     rare: rare::RareTriggers,
     request_faults: requests::RequestFaults,
@@ -181,6 +185,8 @@ impl Cluster {
             probe: Probe::default(),
             tally: Tally::default(),
             taps: taps::Taps::default(),
+            exchanges: exchanges::Exchanges::default(),
+            memory_replay: memory_replay::MemoryReplay::new(streams.stream("memory-replay")),
             disasters: disasters::Disasters::default(),
             rare: rare::RareTriggers::default(),
             request_faults: requests::RequestFaults::default(),

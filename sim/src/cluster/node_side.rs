@@ -172,6 +172,7 @@ impl Cluster {
 
     /// Ends the process; `machine` is true if the whole host goes down.
     pub(super) fn lose_process(&mut self, node: usize, machine: bool) {
+        self.see_process_end(node);
         let now = self.engine.now();
         let host = &mut self.hosts[node];
         host.machine = None;
@@ -350,6 +351,10 @@ impl Cluster {
         self.check_unsent(node);
         self.submit_store_requests(node, store_requests);
         self.arm(node);
+
+        self.check_metadata_claims();
+        self.compare_with_replay(node);
+        self.deliver_twins(node);
     }
 
     /// Shows white-box checkers the state after a step.
@@ -413,6 +418,9 @@ impl Cluster {
     }
 
     fn send(&mut self, node: usize, connection: ConnectionId, frame: Frame) {
+        if self.see_twin_response(node, connection, &frame) {
+            return;
+        }
         let now = self.engine.now();
         let Some((link, side)) = self.link_of(node, connection) else {
             return;
@@ -428,6 +436,7 @@ impl Cluster {
                 return;
             }
         };
+        self.see_frame_leave(node, link, side, &bytes);
         let sent = match side {
             Side::Dialer => self.intercept_request(node, link, bytes),
             Side::Acceptor => Some(bytes),
@@ -488,6 +497,7 @@ impl Cluster {
 
     fn event(&mut self, node: usize, event: Event) {
         self.tap_event(&event);
+        self.exchanges.on_event(node, &event);
         self.count_on(node, name_of(&event));
         let host = &mut self.hosts[node];
         match &event {
@@ -589,7 +599,11 @@ impl Cluster {
     }
 
     /// Assembles a frame from the current contents of its file ranges.
-    fn assemble(&self, node: usize, frame: Frame) -> Result<Bytes, (FileId, StorageFault)> {
+    pub(super) fn assemble(
+        &self,
+        node: usize,
+        frame: Frame,
+    ) -> Result<Bytes, (FileId, StorageFault)> {
         let parts = match frame {
             Frame::Whole(bytes) => return Ok(bytes),
             Frame::Parts(parts) => parts,

@@ -43,8 +43,10 @@ impl Cluster {
         super::clock_budget::observe(self, node);
         match call {
             Call::Timeout => self.checkers.model_mut().see_timer(node, self.engine.now()),
-            Call::Sent { connection } | Call::Closed { connection } => {
+            Call::Sent { connection } => self.forget_unsent(node, Some(*connection)),
+            Call::Closed { connection } => {
                 self.forget_unsent(node, Some(*connection));
+                self.exchanges.on_closed(node, *connection);
             }
             Call::Storage(completion) => self.tap_completion(node, completion),
             Call::StorageMany(completions) => {
@@ -73,6 +75,7 @@ impl Cluster {
             self.see_sent(sender, api.spec().name);
         }
         self.tap_deletion(frame);
+        self.see_request_arrive(node, link, frame);
     }
 
     pub(super) fn tap_deletion(&mut self, frame: &Bytes) {

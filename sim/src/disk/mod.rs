@@ -28,6 +28,7 @@ mod rollback;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod view;
 
 pub use corruption::{CorruptionSite, Damage};
 pub use device::{Device, DeviceEvent, DiskFault, DiskTally, InFlight, Latency};

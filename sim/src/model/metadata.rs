@@ -54,6 +54,8 @@ pub(super) struct Metadata {
     pub(super) image: MetadataImage,
     /// One past the last record that was replayed.
     end: i64,
+    /// Those records, each with its batch's end offset.
+    history: Vec<(i64, Record)>,
 }
 
 enum CommittedChange {
@@ -85,6 +87,7 @@ impl Metadata {
         self.end = committed
             .min(last.map_or(self.end, |batch| batch.last + 1))
             .max(self.end);
+        self.history.extend_from_slice(&records);
         records
     }
 
@@ -129,6 +132,15 @@ impl Metadata {
 }
 
 impl ReferenceModel {
+    /// Returns the committed records that are replayed, each with its batch's end offset.
+    pub(crate) fn metadata_history(&self) -> &[(i64, Record)] {
+        &self.metadata.history
+    }
+
+    pub(crate) const fn metadata_replayed_end(&self) -> i64 {
+        self.metadata.end
+    }
+
     /// Replays the metadata log up to a node's high watermark.
     pub(super) fn see_metadata(&mut self, at: SimTime, committed: i64, disk: &Disk) {
         for (end, record) in self.metadata.read(committed, disk) {

@@ -176,7 +176,9 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
         streams,
         seats,
         &scenario.surroundings,
-        Checkers::new(model, checkers).with_applications(scenario.application_checkers()),
+        Checkers::new(model, checkers)
+            .with_applications(scenario.application_checkers())
+            .without(scenario.omitted_check.as_deref()),
         Trace::new(watch.trace_lines),
     );
     if let Some(step) = watch.describe {
@@ -184,6 +186,9 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
     }
     if watch.journal {
         cluster.keep_journal();
+    }
+    if scenario.sends_stale_twins {
+        cluster.send_stale_twins();
     }
     cluster.set_budget(scenario.budget);
     if scenario.is_strict() {

@@ -113,6 +113,8 @@ pub struct Scenario {
     pub(crate) calm_ms: u64,
     pub(crate) drain_ms: u64,
     pub(crate) planted: PlantedSet,
+    pub(crate) sends_stale_twins: bool,
+    pub(crate) omitted_check: Option<String>,
 }
 
 impl Scenario {
@@ -143,6 +145,8 @@ impl Scenario {
             calm_ms: 15_000,
             drain_ms: 120_000,
             planted: PlantedSet::NONE,
+            sends_stale_twins: false,
+            omitted_check: None,
         }
     }
 
@@ -338,6 +342,22 @@ impl Scenario {
     #[must_use]
     pub const fn planted(mut self, planted: PlantedSet) -> Self {
         self.planted = planted;
+        self
+    }
+
+    /// Follows a sample of the successful requests with a copy whose epoch, generation or member is stale.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn stale_twins(mut self) -> Self {
+        self.sends_stale_twins = true;
+        self
+    }
+
+    /// Turns WriteAhead, MemoryReplay or StaleRequest off, to see what the other checkers find without it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_check(mut self, name: Option<&str>) -> Self {
+        self.omitted_check = name.map(str::to_owned);
         self
     }
 
