@@ -142,14 +142,14 @@ drills! {
     fn b200_reused_schema_id_is_found: Single, Schemas, B200, 8;
     fn b221_producer_that_collides_with_a_mirrored_one_is_found: Single, Link, B221, 5;
     fn b226_link_that_rewinds_a_moved_group_is_found: Single, Link, B226, 25;
-    fn b244_broker_epoch_before_its_commit_is_found: Single, Plain, B244, 0;
+    fn b244_broker_epoch_before_its_commit_is_found: Cluster, Plain, B244, 0;
     fn b245_assignment_before_its_commit_is_found: Single, Applications, B245, 0;
     fn b246_producer_epoch_before_its_commit_is_found: Single, All, B246, 1;
     fn b247_target_assignment_only_in_memory_is_found: Single, All, B247, 1;
     fn b248_transaction_timeout_only_in_memory_is_found: Single, All, B248, 1;
     #[ignore = "slow: .ci/long slow-tests"]
     fn b249_share_leader_epoch_only_in_memory_is_found: Single, All, B249, 18;
-    fn b250_epoch_lookup_with_a_stale_leader_epoch_is_found: Cluster, All, B250, 0;
+    fn b250_epoch_lookup_with_a_stale_leader_epoch_is_found: Cluster, All, B250, 1;
     fn b251_producer_ids_for_a_stale_broker_are_found: Cluster, All, B251, 0;
     fn b252_share_heartbeat_with_a_stale_epoch_is_found: Single, All, B252, 3;
 }

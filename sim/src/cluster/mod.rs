@@ -120,6 +120,47 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    fn new_host(
+        index: usize,
+        (seat, release): (Seat, Release),
+        streams: Streams,
+        surroundings: &Surroundings,
+    ) -> Host {
+        let number = u64::try_from(index).unwrap_or(u64::MAX);
+        let disk = streams.numbered("disk", number);
+        let skew = surroundings.skew_ms.get(index).copied().unwrap_or_default();
+        Host {
+            device: Device::new(seat.config.log_dirs, surroundings.disks.clone(), disk),
+            clock: Clock::new(skew),
+            stream: streams.numbered("node", number),
+            seat,
+            release,
+            machine: None,
+            status: Status::Down,
+            incarnation: 0,
+            armed: None,
+            paused_until: None,
+            starved: None,
+            busy_until: SimTime::START,
+            backlog: VecDeque::new(),
+            completed: Vec::new(),
+            refusing: ConnectionGate::default(),
+            hanging: ConnectionGate::default(),
+            stopping: None,
+            returning: false,
+            is_absent: true,
+            is_double: false,
+            is_left_behind: false,
+            spins: (SimTime::START, 0),
+            last_words: None,
+            offline: BTreeSet::new(),
+            topic_ids: BTreeMap::new(),
+            starts: 0,
+            lies_seen: 0,
+            dialled: BTreeMap::new(),
+        }
+    }
+
     /// Makes a cluster whose nodes start at once.
     #[must_use]
     pub fn new(
@@ -129,44 +170,8 @@ impl Cluster {
         checkers: Checkers,
         trace: Trace,
     ) -> Self {
-        let hosts = seats
-            .into_iter()
-            .enumerate()
-            .map(|(index, (seat, release))| {
-                let number = u64::try_from(index).unwrap_or(u64::MAX);
-                let disk = streams.numbered("disk", number);
-                let skew = surroundings.skew_ms.get(index).copied().unwrap_or_default();
-                Host {
-                    device: Device::new(seat.config.log_dirs, surroundings.disks.clone(), disk),
-                    clock: Clock::new(skew),
-                    stream: streams.numbered("node", number),
-                    seat,
-                    release,
-                    machine: None,
-                    status: Status::Down,
-                    incarnation: 0,
-                    armed: None,
-                    paused_until: None,
-                    starved: None,
-                    busy_until: SimTime::START,
-                    backlog: VecDeque::new(),
-                    completed: Vec::new(),
-                    refusing: ConnectionGate::default(),
-                    hanging: ConnectionGate::default(),
-                    stopping: None,
-                    returning: false,
-                    is_absent: true,
-                    is_double: false,
-                    is_left_behind: false,
-                    spins: (SimTime::START, 0),
-                    last_words: None,
-                    offline: BTreeSet::new(),
-                    topic_ids: BTreeMap::new(),
-                    starts: 0,
-                    lies_seen: 0,
-                    dialled: BTreeMap::new(),
-                }
-            });
+        let hosts = (seats.into_iter().enumerate())
+            .map(|(index, seat)| Self::new_host(index, seat, streams, surroundings));
         let mut cluster = Self {
             hosts: hosts.collect(),
             engine: Engine::default(),

@@ -26,7 +26,7 @@ impl ReadOnly<'_> {
                     .and_then(|id| self.disk.tree.file(id));
                 let bytes = content
                     .map(|it| it.bytes())
-                    .or(create.then_some(&[]))
+                    .or_else(|| create.then_some(&[]))
                     .ok_or(NOT_FOUND)?;
                 self.open.insert(*file, bytes);
                 Ok(OpResult::Opened {

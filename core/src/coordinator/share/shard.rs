@@ -1,5 +1,7 @@
 //! The share partitions of one `__share_group_state` partition.
 
+use std::borrow::Cow;
+
 use super::{
     epochs::EpochTail,
     records::{self, NO_LEADER, Snapshot},
@@ -56,6 +58,15 @@ impl StateShard {
             .map(|(key, snapshot)| (key, &snapshot.progress))
     }
 
+    /// Returns the snapshot itself, unless a bug is planted.
+    fn to_store<'a>(&self, snapshot: &'a Snapshot, is_read: bool) -> Cow<'a, Snapshot> {
+        let mut stored = Cow::Borrowed(snapshot);
+        if is_read && self.planted.has(Planted::SHARE_LEADER_EPOCH_NOT_STORED) {
+            stored.to_mut().leader_epoch = NO_LEADER;
+        }
+        stored
+    }
+
     fn execute(
         &mut self,
         context: &ShardContext<'_>,
@@ -63,10 +74,7 @@ impl StateShard {
         op: StateOp,
         effects: &mut Effects,
     ) -> Outcome {
-        let TopicIdPartition {
-            topic_id: topic,
-            partition: index,
-        } = key.partition;
+        let (topic, index) = (key.partition.topic_id, key.partition.partition);
         if key.group.is_empty() || index < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -122,20 +130,7 @@ impl StateShard {
             number: stored.map_or(0, |it| it.number.wrapping_add(1)),
             ..next
         };
-        if self.planted.has(Planted::SHARE_LEADER_EPOCH_NOT_STORED) {
-            let unfenced = Snapshot {
-                leader_epoch: NO_LEADER,
-                ..next.clone()
-            };
-            write(
-                context,
-                &key,
-                if is_read { &unfenced } else { &next },
-                effects,
-            )?;
-        } else {
-            write(context, &key, &next, effects)?;
-        }
+        write(context, &key, &self.to_store(&next, is_read), effects)?;
 
         let progress = if is_read {
             next.progress.clone()

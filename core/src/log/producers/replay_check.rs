@@ -6,6 +6,7 @@
 //! | The time of the last append | A replay takes its own time, which only delays an expiry |
 //! | The offset of the last marker | It only guards requests in flight |
 //! | Aborted transactions below the log start | They go with their segment |
+//! | The start of an aborted transaction, or all of it | Compaction removes its batches before its marker |
 
 use super::{
     aborted::AbortedIndex,
@@ -16,10 +17,20 @@ use super::{
 };
 use crate::{
     batch::{BatchHeader, HEADER_SIZE, Marker},
+    ids::Offset,
     log::{Log, segment::parse_name},
     planted::PlantedSet,
     replay_check::{Files, StoredState},
+    sorted::SortedSet,
 };
+
+struct Replayed {
+    table: ProducerTable,
+    aborted: AbortedIndex,
+    /// Where the replay began, and the producer and the offset of each batch since.
+    from: Offset,
+    batches: SortedSet<(i64, Offset)>,
+}
 
 impl Log {
     /// Returns `None` for a log without producers, and while its files are being changed.
@@ -31,14 +42,23 @@ impl Log {
         if running.is_loading() || !running.is_idle() || running.store.pending().is_some() {
             return None;
         }
-        let (table, aborted) = self.load_producers(files)?;
+        let Replayed {
+            table,
+            aborted,
+            from,
+            batches,
+        } = self.load_producers(files)?;
 
         let state = |table: &ProducerTable, aborted: &AbortedIndex| {
             let mut state = StoredState::default();
             state.add("the set of open transactions", &table.unstable.open);
             for txn in aborted.ending_from(self.start()) {
-                let name = format_args!("the abort at offset {}", txn.last_offset);
-                state.add(name, (txn.producer_id, txn.first_offset));
+                let (id, marker) = (txn.producer_id, txn.last_offset);
+                let stored = batches.range((id, txn.first_offset)..(id, marker)).next();
+                let in_snapshot = (txn.first_offset < from).then_some((id, txn.first_offset));
+                if let Some(first) = in_snapshot.or_else(|| stored.copied()) {
+                    state.add(format_args!("the abort at offset {marker}"), first);
+                }
             }
             state
         };
@@ -54,7 +74,7 @@ impl Log {
         Some(difference.map_or(Ok(()), Err))
     }
 
-    fn load_producers(&self, files: &mut Files<'_, '_>) -> Option<(ProducerTable, AbortedIndex)> {
+    fn load_producers(&self, files: &mut Files<'_, '_>) -> Option<Replayed> {
         let first_batch = self.producer_state().store.first_offset()?;
         let first_segment = self.segments().first()?.base;
         let listing = files.list(self.dir())?;
@@ -77,11 +97,13 @@ impl Log {
         }
 
         let from = latest.unwrap_or_else(|| first_segment.max(first_batch));
+        let mut batches = SortedSet::new();
         for batch in files.batches(self, from)? {
             let header = BatchHeader::read(&batch).ok()?;
             if !is_tracked(header) {
                 continue;
             }
+            batches.insert((header.producer_id(), header.base_offset()));
             let marker = Marker::read(header, &batch[HEADER_SIZE..]);
             if let Some(mirror) = self.mirror_history() {
                 table.set_mirrored(mirror.is_mirrored(header, marker), PlantedSet::NONE);
@@ -90,7 +112,12 @@ impl Log {
                 aborted.push(segment_of(self.segments(), txn.last_offset), txn);
             }
         }
-        Some((table, aborted))
+        Some(Replayed {
+            table,
+            aborted,
+            from,
+            batches,
+        })
     }
 }
 

@@ -116,11 +116,9 @@ impl Model {
         let known = self
             .straggler
             .filter(|it| (it.node, it.end) == (node(index), high_watermark));
-        let straggler = self.straggler.insert(known.unwrap_or(Straggler::new(
-            node(index),
-            high_watermark,
-            instant(now),
-        )));
+        let straggler = self.straggler.insert(
+            known.unwrap_or_else(|| Straggler::new(node(index), high_watermark, instant(now))),
+        );
         if others.is_empty() || self.machine.review_at(straggler) > Some(instant(now)) {
             return None;
         }
