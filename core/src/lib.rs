@@ -56,6 +56,8 @@ mod fnv;
 pub mod forwarding;
 #[doc(hidden)]
 pub mod frontend;
+#[doc(hidden)]
+pub mod import;
 mod index_set;
 #[doc(hidden)]
 pub mod log;

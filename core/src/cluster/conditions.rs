@@ -1,7 +1,10 @@
 //! Collects the conditions that the parts of a broker find, for its heartbeats and its log.
 
 use crate::{
+    config::{StaticConfig, broker_keys},
     event::Event,
+    ids::NodeId,
+    import::size,
     protocol::health::{Condition, ConditionKind},
     sorted::SortedMap,
 };
@@ -19,6 +22,7 @@ pub(crate) enum Source {
     StateLimits,
     Budgets,
     StuckPartitions,
+    Import,
 }
 
 #[derive(Debug, Default)]
@@ -31,6 +35,20 @@ pub(crate) struct Conditions {
 }
 
 impl Conditions {
+    pub(super) fn new(node_id: NodeId, fixed: &StaticConfig) -> Self {
+        let mut conditions = Self::default();
+        if let Some(bytes @ 1..) = fixed.get(broker_keys::SEEDLOG_IMPORT_KAFKA_BYTES) {
+            let message = format!(
+                "Kafka's files on broker {node_id} hold {}; once you no longer need to go back to Kafka, stop the node and run \
+                 `seedlog import --remove-kafka`",
+                size(bytes.unsigned_abs())
+            );
+            let condition = Condition::new(ConditionKind::KafkaFiles, message);
+            conditions.set(Source::Import, vec![condition]);
+        }
+        conditions
+    }
+
     /// Replaces all conditions of `source`.
     pub(crate) fn set(&mut self, source: Source, conditions: Vec<Condition>) {
         self.by_source.insert(source, conditions);

@@ -161,7 +161,7 @@ impl Cluster {
             raft,
             controller,
             agreement: Agreement::new(node_id, config.fixed, config.broker.planted),
-            conditions: Conditions::default(),
+            conditions: Conditions::new(node_id, config.fixed),
             registration: config.broker.is_broker().then(|| Registration::new(config)),
             controller_requests: PendingRequests::default(),
             features: FeatureUpdates::new(config, bootstrap_id),

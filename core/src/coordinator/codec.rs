@@ -8,7 +8,7 @@ use super::shard::CorruptRecord;
 
 type Id = Arc<str>;
 
-pub(super) type Decoded<T> = Result<T, CorruptRecord>;
+pub(crate) type Decoded<T> = Result<T, CorruptRecord>;
 
 pub(super) struct Writer {
     bytes: Vec<u8>,
@@ -123,14 +123,20 @@ impl Writer {
     }
 }
 
-pub(super) struct Reader<'record> {
+pub(crate) struct Reader<'record> {
     bytes: &'record [u8],
     flexible: bool,
 }
 
 impl<'record> Reader<'record> {
+    /// Opens a flexible struct that has no prefix.
+    pub(crate) const fn flexible(bytes: &'record [u8]) -> Self {
+        let flexible = true;
+        Self { bytes, flexible }
+    }
+
     /// Opens a key and returns its record type.
-    pub(super) fn key(bytes: &'record [u8]) -> Decoded<(Self, i16)> {
+    pub(crate) fn key(bytes: &'record [u8]) -> Decoded<(Self, i16)> {
         let mut reader = Self {
             bytes,
             flexible: false,
@@ -155,21 +161,29 @@ impl<'record> Reader<'record> {
             .ok_or(CorruptRecord("truncated field"))
     }
 
-    pub(super) fn fixed<const N: usize>(&mut self) -> Decoded<[u8; N]> {
+    pub(crate) fn fixed<const N: usize>(&mut self) -> Decoded<[u8; N]> {
         let mut bytes = [0; N];
         bytes.copy_from_slice(self.take(N)?);
         Ok(bytes)
     }
 
-    pub(super) fn i32(&mut self) -> Decoded<i32> {
+    pub(crate) fn i8(&mut self) -> Decoded<i8> {
+        self.fixed().map(i8::from_be_bytes)
+    }
+
+    pub(crate) fn i16(&mut self) -> Decoded<i16> {
+        self.fixed().map(i16::from_be_bytes)
+    }
+
+    pub(crate) fn i32(&mut self) -> Decoded<i32> {
         self.fixed().map(i32::from_be_bytes)
     }
 
-    pub(super) fn i64(&mut self) -> Decoded<i64> {
+    pub(crate) fn i64(&mut self) -> Decoded<i64> {
         self.fixed().map(i64::from_be_bytes)
     }
 
-    fn varint(&mut self) -> Decoded<usize> {
+    pub(crate) fn varint(&mut self) -> Decoded<usize> {
         let mut value = 0;
         for shift in [0, 7, 14, 21, 28] {
             let [byte] = self.fixed()?;
@@ -190,7 +204,7 @@ impl<'record> Reader<'record> {
         }
     }
 
-    fn nullable_str(&mut self) -> Decoded<Option<&'record str>> {
+    pub(crate) fn nullable_str(&mut self) -> Decoded<Option<&'record str>> {
         let length = if self.flexible {
             self.varint()?.checked_sub(1)
         } else {
@@ -205,7 +219,7 @@ impl<'record> Reader<'record> {
         }
     }
 
-    pub(super) fn str(&mut self) -> Decoded<&'record str> {
+    pub(crate) fn str(&mut self) -> Decoded<&'record str> {
         self.nullable_str()?
             .ok_or(CorruptRecord("null in a required string"))
     }
@@ -218,12 +232,12 @@ impl<'record> Reader<'record> {
         Ok(self.nullable_str()?.map(Id::from))
     }
 
-    pub(super) fn bytes(&mut self) -> Decoded<Bytes> {
+    pub(crate) fn bytes(&mut self) -> Decoded<Bytes> {
         let length = self.length()?;
         self.take(length).map(Bytes::copy_from_slice)
     }
 
-    pub(super) fn array<T, C: FromIterator<T>>(
+    pub(crate) fn array<T, C: FromIterator<T>>(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Decoded<T>,
     ) -> Decoded<C> {
@@ -231,12 +245,12 @@ impl<'record> Reader<'record> {
     }
 
     /// Ends a struct and skips its tagged fields.
-    pub(super) fn end(&mut self) -> Decoded<()> {
+    pub(crate) fn end(&mut self) -> Decoded<()> {
         self.end_with_tag(|_| Ok(()))
     }
 
     /// Ends a struct and returns its tag 0, or the default. Other tags are skipped.
-    pub(super) fn end_with_tag<T: Default>(
+    pub(crate) fn end_with_tag<T: Default>(
         &mut self,
         read: impl Fn(&mut Self) -> Decoded<T>,
     ) -> Decoded<T> {
@@ -251,7 +265,7 @@ impl<'record> Reader<'record> {
     }
 
     /// Ends a struct and passes each tagged field to `read`.
-    pub(super) fn end_with_tags(
+    pub(crate) fn end_with_tags(
         &mut self,
         mut read: impl FnMut(usize, &mut Self) -> Decoded<()>,
     ) -> Decoded<()> {

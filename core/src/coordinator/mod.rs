@@ -14,21 +14,22 @@ mod shard;
 mod share;
 mod txn;
 
-pub use self::{
-    group::GroupSummary,
-    inspect::{RecordField, decode_internal_record},
-    share::SharePartitionSummary,
-};
 pub(crate) use self::{
+    codec::{Decoded, Reader},
     group::{Matcher, group_error, offsets::backup::RestoredOffset, txn_commit_error},
     guard::VerificationGuard,
     markers::markers_response,
     partitioning::partition_for,
     schemas::{SchemaCoordinator, Sender},
     service::{CoordinatorRequest, GroupCoordinator},
-    shard::{BrokerCall, BrokerCaller, CallId, CoordinatorKind},
+    shard::{BrokerCall, BrokerCaller, CallId, CoordinatorKind, CorruptRecord},
     share::{ShareCoordinator, StateOutcome, share_state_error},
     txn::{PartitionErrors, TransactionCoordinator, Verification, transaction_error},
+};
+pub use self::{
+    group::GroupSummary,
+    inspect::{RecordField, decode_internal_record},
+    share::SharePartitionSummary,
 };
 use crate::config::{Layers, broker_keys, setting::BrokerSetting};
 

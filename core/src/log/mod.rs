@@ -46,6 +46,7 @@ mod event;
 mod flush;
 mod flush_set;
 mod flushed;
+pub(crate) mod import;
 mod index_progress;
 mod index_search;
 mod integrity;

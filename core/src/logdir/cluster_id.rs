@@ -16,6 +16,18 @@ pub const CHOSEN: &str = broker_keys::SEEDLOG_INITIAL_CLUSTER_ID.name();
 const RANDOM_BYTES: usize = 22;
 const SEPARATOR: char = '_';
 
+/// What [`is_valid`] requires. The id becomes part of the keys in an object store.
+#[doc(hidden)]
+pub const FORM: &str = "a cluster id has at most 64 of the characters A-Z, a-z, 0-9, - and _";
+
+/// Returns whether an operator may choose this id.
+#[doc(hidden)]
+#[must_use]
+pub fn is_valid(id: &str) -> bool {
+    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"-_".contains(&it);
+    id.len() <= 64 && id.bytes().all(is_allowed)
+}
+
 /// Returns the stored id of a new cluster.
 pub(crate) fn generate(properties: &OverrideMap, random: Uuid) -> String {
     match properties.get(CHOSEN).map(|it| it.trim()) {

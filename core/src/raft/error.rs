@@ -49,7 +49,7 @@ pub(super) enum RaftError {
     #[error(
         "the metadata log {directory} is missing or empty, but {found} shows that this log directory belongs to a cluster; \
          restore the metadata log, or set log.dirs to an empty directory to start as a new disk; a directory of Apache Kafka \
-         cannot be used, wherever its metadata.log.dir is"
+         can only be imported, with seedlog.import.kafka=true"
     )]
     LogMissing { directory: FilePath, found: String },
 

@@ -102,7 +102,7 @@ pub(super) enum StateFault {
     Checksum,
     /// Apache Kafka's file, which has no checksum.
     #[error(
-        "it was written by Apache Kafka, whose metadata Seedlog cannot read; set log.dirs to an empty directory"
+        "it was written by Apache Kafka, whose metadata Seedlog can only import; run `seedlog start` with seedlog.import.kafka=true, or set log.dirs to an empty directory"
     )]
     Foreign,
     #[error("it is larger than {FILE_LEN_MAX} bytes")]

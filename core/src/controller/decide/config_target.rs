@@ -46,7 +46,7 @@ impl ConfigTarget {
     }
 
     /// Returns the record that stores a change.
-    pub(super) fn record(self, change: ConfigV1) -> Record {
+    pub(crate) fn record(self, change: ConfigV1) -> Record {
         match self {
             Self::Topic | Self::Broker => Record::Config(change),
             Self::Group => Record::GroupConfig(GroupConfigV1 {

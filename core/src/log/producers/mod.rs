@@ -4,6 +4,7 @@
 //! snapshot and the batches after it. A log that never had a producer id has no producer files and reloads nothing.
 
 mod aborted;
+pub(super) mod import;
 mod replay;
 mod replay_check;
 mod snapshot;

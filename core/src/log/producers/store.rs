@@ -17,8 +17,8 @@ use crate::{
 };
 
 pub(super) const SNAPSHOT: &str = ".snapshot";
-const MARKER: &str = ".producers";
-const INDEX: &str = ".txnindex";
+pub(super) const MARKER: &str = ".producers";
+pub(super) const INDEX: &str = ".txnindex";
 const TEMPORARY: &str = "producer-snapshot.tmp";
 
 pub(super) fn snapshot_path(dir: &FilePath, offset: Offset) -> FilePath {

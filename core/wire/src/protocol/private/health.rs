@@ -71,6 +71,8 @@ pub enum ConditionKind {
     TruncationRejected,
     /// A wall clock has jumped ahead and no majority contradicts it, as after a sleep. Only expiry waits.
     ClockJumped,
+    /// The files of the Kafka node that a broker has imported still take space.
+    KafkaFiles,
 }
 
 impl ConditionKind {
@@ -101,6 +103,7 @@ impl ConditionKind {
         Self::TransactionHanging,
         Self::TruncationRejected,
         Self::ClockJumped,
+        Self::KafkaFiles,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -132,6 +135,7 @@ impl ConditionKind {
             Self::TransactionHanging => "transaction_hanging",
             Self::TruncationRejected => "truncation_rejected",
             Self::ClockJumped => "clock_jumped",
+            Self::KafkaFiles => "kafka_files",
             Self::Unknown => "unknown",
         }
     }

@@ -1,0 +1,155 @@
+//! The files that Kafka has left in a log directory, before and after an import.
+
+use super::{
+    DATA_DIR, ImportError,
+    disk::{Change, Disk, Listing, perform},
+};
+use crate::{
+    log::{EPOCH_FILE, partition_metadata, segment_base},
+    logdir::{
+        files::{
+            CLEAN_SHUTDOWN, HIGH_WATERMARK, LOG_START, META_PROPERTIES, RECOVERY_POINT,
+            SYNCED_MARKS,
+        },
+        names::{self, METADATA_LOG},
+    },
+};
+
+pub(super) const QUORUM_STATE: &str = "quorum-state";
+const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
+/// The identity comes first. Without it, Kafka does not start on the rest.
+const FILES: [&str; 8] = [
+    META_PROPERTIES,
+    CLEAN_SHUTDOWN,
+    HIGH_WATERMARK,
+    LOG_START,
+    RECOVERY_POINT,
+    CLEANER_CHECKPOINT,
+    "bootstrap.checkpoint",
+    ".lock",
+];
+/// An empty file in the imported directory. The rest of its name is the fingerprint of Kafka's partitions at the import.
+const MARKER: &str = "imported-from-kafka.";
+
+/// Returns whether Kafka has run on a directory. One that it has only formatted has no data.
+pub fn is_kafka_directory(disk: &mut dyn Disk, dir: &str) -> Result<bool, ImportError> {
+    let root = Listing::read(disk, dir)?;
+    let state = Listing::read(disk, &root.path(METADATA_LOG))?.content(disk, QUORUM_STATE)?;
+
+    // Seedlog adds a checksum. One corrupt file must not make its own directory pass for Kafka's, so each case needs two signs.
+    let is_own_state = String::from_utf8_lossy(&state).contains("\"crc32c\"");
+    let is_foreign_state = state.starts_with(b"{") && !is_own_state;
+    Ok(
+        root.has(CLEANER_CHECKPOINT) && !is_own_state
+            || is_foreign_state && !root.has(SYNCED_MARKS),
+    )
+}
+
+/// Kafka's files in a log directory. Anything else there is left alone.
+#[derive(Debug)]
+pub struct KafkaFiles {
+    /// In the order of their removal.
+    names: Vec<String>,
+    bytes: u64,
+    fingerprint: u32,
+}
+
+impl KafkaFiles {
+    /// Lists them, and reads one small file of each partition.
+    pub fn read(disk: &mut dyn Disk) -> Result<Self, ImportError> {
+        let root = Listing::read(disk, "")?;
+        let mut found = Self {
+            names: Vec::from(FILES.map(str::to_owned)),
+            bytes: (root.files().filter(|it| FILES.contains(&it.0)))
+                .map(|it| it.1)
+                .sum(),
+            fingerprint: 0,
+        };
+        for name in root.directories().filter(|name| is_partition_name(name)) {
+            let listing = Listing::read(disk, name)?;
+            // An interrupted removal may leave any of a partition's files, or none.
+            let is_empty = listing.files().count() + listing.directories().count() == 0;
+            if is_empty || listing.files().any(|it| is_partition_file(it.0)) {
+                found.add(disk, name, &listing)?;
+            }
+        }
+        Ok(found)
+    }
+
+    fn add(
+        &mut self,
+        disk: &mut dyn Disk,
+        name: &str,
+        listing: &Listing,
+    ) -> Result<(), ImportError> {
+        self.bytes += listing.files().map(|it| it.1).sum::<u64>();
+
+        // A Kafka that gives up at the imported directory has already written to its metadata log, but has served nothing.
+        if name == METADATA_LOG {
+            self.names.insert(1, name.to_owned());
+            return Ok(());
+        }
+        self.names.push(name.to_owned());
+
+        // One that has served has begun a leader epoch in each partition.
+        let mut state = name.to_owned();
+        for (segment, len) in listing.files().filter(|it| segment_base(it.0).is_some()) {
+            state += &format!(" {segment} {len}");
+        }
+        for part in [state.as_bytes(), &listing.content(disk, EPOCH_FILE)?] {
+            self.fingerprint = crc32c::crc32c_append(self.fingerprint, part);
+        }
+        Ok(())
+    }
+
+    /// Returns their size, including the segments that the imported directory shares.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) fn marker(&self) -> String {
+        format!("{MARKER}{:08x}", self.fingerprint)
+    }
+
+    /// Returns whether the partitions differ from those that were imported.
+    pub fn have_changed(&self, disk: &mut dyn Disk) -> Result<bool, ImportError> {
+        // A removal begins with the identity.
+        let can_start = Listing::read(disk, "")?.has(META_PROPERTIES);
+        let imported = Listing::read(disk, DATA_DIR)?;
+        let mut markers = imported.files().filter(|it| it.0.starts_with(MARKER));
+        Ok(can_start && markers.any(|it| it.0 != self.marker()))
+    }
+
+    /// Removes them. After an interruption, Kafka cannot start on the rest, and the removal can be repeated.
+    pub fn remove(self, disk: &mut dyn Disk) -> Result<(), ImportError> {
+        for (index, name) in self.names.iter().enumerate() {
+            perform(disk, Change::Remove(name))?;
+            if index == 0 {
+                perform(disk, Change::SyncDir(""))?;
+            }
+        }
+        perform(disk, Change::SyncDir(""))?;
+
+        let imported = Listing::read(disk, DATA_DIR)?;
+        for (name, _) in imported.files().filter(|it| it.0.starts_with(MARKER)) {
+            perform(disk, Change::Remove(&imported.path(name)))?;
+        }
+        perform(disk, Change::SyncDir(DATA_DIR))
+    }
+}
+
+/// Includes the names that Kafka gives a directory which it has set aside.
+fn is_partition_name(name: &str) -> bool {
+    let suffixes = ["-delete", "-stray", "-future"];
+    let set_aside = suffixes.iter().find_map(|it| name.strip_suffix(it));
+    let name = set_aside.map_or(name, |it| it.rsplit_once('.').map_or(it, |it| it.0));
+    names::partition(name).is_some()
+}
+
+fn is_partition_file(name: &str) -> bool {
+    let has_offset = name
+        .get(..20)
+        .is_some_and(|it| it.bytes().all(|byte| byte.is_ascii_digit()));
+    has_offset || [partition_metadata::FILE_NAME, EPOCH_FILE, QUORUM_STATE].contains(&name)
+}

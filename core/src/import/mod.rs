@@ -1,0 +1,374 @@
+//! Imports the log directory of a stopped Kafka node that is a whole cluster.
+//!
+//! [`Import::survey`] reads every record, and finds all that cannot be carried over. [`Import::write`] then builds a Seedlog log
+//! directory inside Kafka's, under a temporary name. One rename, to [`DATA_DIR`], completes the import.
+//!
+//! Kafka's files are only read, so an import that is interrupted anywhere simply begins again. Kafka does not start beside a
+//! directory that is not a partition's. The driver guarantees that neither Kafka nor another import runs meanwhile.
+
+mod coordinators;
+mod disk;
+mod findings;
+mod kafka_files;
+mod metadata;
+mod partition;
+mod segments;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use self::{
+    coordinators::ForeignGroups,
+    disk::{Listing, Output, perform},
+    findings::{Findings, Progress},
+    metadata::Metadata,
+    partition::{Known, Partition},
+};
+pub use self::{
+    disk::{Change, Disk},
+    findings::{ImportError, size},
+    kafka_files::{KafkaFiles, is_kafka_directory},
+};
+use crate::{
+    config::{ConfigSource, OverrideMap, StaticConfig, parse_properties, topic_keys},
+    controller::{decide::SHARE_STATE_TOPIC, image::MetadataImage},
+    ids::{NodeId, Offset, TopicPartition, Uuid},
+    log::checkpoint,
+    logdir::{
+        cluster_id,
+        files::{self, MetaProperties},
+        names::METADATA_LOG,
+    },
+    raft::{StoredLog, Voter},
+    sorted::SortedMap,
+    storage::{FilePath, LogDirId},
+    time::Timestamp,
+};
+
+/// The directory in Kafka's log directory that becomes Seedlog's.
+pub const DATA_DIR: &str = "seedlog.imported";
+const PARTIAL_DIR: &str = "seedlog.importing";
+
+/// Records that expired this long before Kafka stopped show that Kafka had a longer retention.
+const RETENTION_DELAY_MS: i64 = 3_600_000;
+
+/// The Seedlog node that takes Kafka's place.
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// Its `node.id`.
+    pub node_id: NodeId,
+    /// Its static settings.
+    pub settings: StaticConfig,
+    /// Random bytes for its directory id and for the hidden part of its cluster id.
+    pub random: [[u8; 16]; 2],
+    /// The time of the import.
+    pub now: Timestamp,
+}
+
+/// A surveyed directory that can be imported.
+#[derive(Debug)]
+pub struct Import {
+    meta: MetaProperties,
+    image: MetadataImage,
+    partitions: Vec<Partition>,
+    marker: String,
+    notes: Vec<String>,
+    now: Timestamp,
+}
+
+impl Import {
+    /// Reads Kafka's directory, and changes nothing.
+    ///
+    /// # Errors
+    /// Lists what cannot be carried over.
+    pub fn survey(disk: &mut dyn Disk, target: &Target) -> Result<Self, ImportError> {
+        let root = Listing::read(disk, "")?;
+        let meta = identity(&root.content(disk, files::META_PROPERTIES)?, target)?;
+        let kafka_files = KafkaFiles::read(disk)?;
+        let metadata = Metadata::read(disk, root.has(files::CLEAN_SHUTDOWN))?;
+        metadata.state.check_features()?;
+        metadata.check_is_alone(meta.node_id)?;
+
+        // The metadata alone is quick to read, and the segments are not.
+        let mut findings = Findings::default();
+        (metadata.state).image(&meta, &target.settings, &|_, _| None, &mut findings);
+        findings.finish()?;
+
+        let mut findings = Findings::default();
+        let mut progress = Progress::new("checked", kafka_files.bytes());
+        let partitions = survey_partitions(disk, &root, &metadata, &mut progress, &mut findings)?;
+        let mut epochs = SortedMap::new();
+        for partition in &partitions {
+            let known = partition.known();
+            epochs.insert(
+                (known.topic_id, known.name.partition),
+                partition.leader_epoch(),
+            );
+        }
+        let epoch_of = |topic_id, index| epochs.get(&(topic_id, index)).copied();
+        let image = (metadata.state).image(&meta, &target.settings, &epoch_of, &mut findings);
+        for partition in &partitions {
+            check_retention(
+                partition,
+                &image,
+                target,
+                metadata.last_write_ms,
+                &mut findings,
+            );
+        }
+
+        Ok(Self {
+            meta,
+            image,
+            partitions,
+            marker: kafka_files.marker(),
+            notes: findings.finish()?,
+            now: target.now,
+        })
+    }
+
+    /// Returns the space that [`Self::write`] takes, roughly.
+    #[must_use]
+    pub fn needed_bytes(&self) -> u64 {
+        self.partitions.iter().map(Partition::needed_bytes).sum()
+    }
+
+    /// Returns what is imported, and what will differ. The lines may quote names that clients have chosen.
+    #[must_use]
+    pub fn report(&self) -> Vec<String> {
+        let total = |of: fn(&Partition) -> u64| size(self.partitions.iter().map(of).sum());
+        let cluster = cluster_id::reported(self.meta.cluster_id.as_deref().unwrap_or_default());
+        let mut lines = vec![
+            format!("Kafka cluster {cluster}, node {}", self.meta.node_id),
+            format!(
+                "Topics: {}; partitions: {}; ACLs: {}; SCRAM users: {}; quotas: {}",
+                self.image.topics().count(),
+                self.partitions.len(),
+                self.image.acls().all().len(),
+                self.image.credentials.users().len(),
+                self.image.quotas().len()
+            ),
+            format!(
+                "Records: {}, of which {} are shared with Kafka's files; space needed: {}",
+                total(Partition::bytes),
+                total(Partition::shared_bytes),
+                size(self.needed_bytes())
+            ),
+        ];
+        lines.extend(self.notes.iter().map(|note| format!("Note: {note}")));
+        lines
+    }
+
+    /// Removes what an interrupted import has left.
+    pub fn clear(disk: &mut dyn Disk) -> Result<(), ImportError> {
+        perform(disk, Change::Remove(PARTIAL_DIR))?;
+        perform(disk, Change::SyncDir(""))
+    }
+
+    /// Writes [`DATA_DIR`], which must not exist.
+    ///
+    /// # Errors
+    /// If the disk fails, or Kafka's files have changed. Kafka can then start as before.
+    pub fn write(&self, disk: &mut dyn Disk) -> Result<(), ImportError> {
+        Self::clear(disk)?;
+        let built = self.build(disk);
+        if built.is_err() {
+            // The first error is the one to report, and the next import clears again.
+            let _ = Self::clear(disk);
+        }
+        built?;
+        perform(disk, Change::Rename(PARTIAL_DIR, DATA_DIR))?;
+        perform(disk, Change::SyncDir(""))
+    }
+
+    fn build(&self, disk: &mut dyn Disk) -> Result<(), ImportError> {
+        let mut output = Output::create(disk, PARTIAL_DIR)?;
+        let mut progress = Progress::new(
+            "imported",
+            self.partitions.iter().map(Partition::bytes).sum(),
+        );
+        for partition in &self.partitions {
+            partition.write(disk, &mut output, self.now.as_millis(), &mut progress)?;
+        }
+
+        output.create_dir(disk, METADATA_LOG)?;
+        for (path, content) in self.metadata_log()? {
+            output.write(disk, path.relative(), 0, &content)?;
+        }
+        let (starts, ends) = (
+            self.checkpoint(|it| it.known().log_start),
+            self.checkpoint(Partition::end),
+        );
+        for (name, content) in [
+            (files::LOG_START, starts.as_bytes()),
+            (files::RECOVERY_POINT, ends.as_bytes()),
+            (files::HIGH_WATERMARK, ends.as_bytes()),
+            (files::META_PROPERTIES, &self.meta.encode()),
+            (&self.marker, &[]),
+        ] {
+            output.write(disk, name, 0, content)?;
+        }
+        output.sync(disk)?;
+
+        // No lock excludes a Kafka that began to start just before the import.
+        if KafkaFiles::read(disk)?.marker() != self.marker {
+            return Err(ImportError::changed("a partition"));
+        }
+        Ok(())
+    }
+
+    fn checkpoint(&self, offset: fn(&Partition) -> Offset) -> String {
+        let mut offsets = BTreeMap::new();
+        offsets.extend((self.partitions.iter()).map(|it| (it.known().name.clone(), offset(it))));
+        checkpoint::with_checksum(&checkpoint::encode_offsets(&offsets))
+    }
+
+    /// Returns the files of a metadata log that consists of one snapshot.
+    fn metadata_log(&self) -> Result<[(FilePath, Bytes); 2], ImportError> {
+        let records = self.image.to_snapshot_records();
+        let records = records.iter().map(|it| it.encode().map(Bytes::from));
+        let records: Result<Vec<Bytes>, _> = records.collect();
+        let records = records.map_err(|error| ImportError::new(error.to_string()))?;
+        let voter = Voter {
+            id: self.meta.node_id,
+            directory: Some(self.meta.directory_id),
+            endpoints: Vec::new(),
+        };
+
+        let log = StoredLog::empty(&FilePath::root(LogDirId(0)).join(METADATA_LOG));
+        let snapshot = log.forced_snapshot(voter, records, self.now);
+        Ok([
+            log.state_without_vote(),
+            snapshot.map_err(ImportError::new)?,
+        ])
+    }
+}
+
+/// Returns the new directory's identity, from Kafka's `meta.properties`.
+fn identity(file: &[u8], target: &Target) -> Result<MetaProperties, ImportError> {
+    let mut kafka = OverrideMap::new();
+    let properties = parse_properties(&String::from_utf8_lossy(file));
+    kafka.extend(properties.into_iter().map(|it| (it.name, it.value)));
+    let value = |name: &str| kafka.get(name).map_or("", |it| it.trim());
+    let (cluster, node) = (value("cluster.id"), value("node.id"));
+
+    let problem = if value("version") == "0" || !value("broker.id").is_empty() {
+        "Kafka keeps its metadata in ZooKeeper; migrate it to KRaft, or move with a cluster link"
+            .to_owned()
+    } else if value("version") != "1" || cluster.is_empty() {
+        "meta.properties is missing or corrupt, or has an unknown version; restore it".to_owned()
+    } else if !cluster_id::is_valid(cluster) {
+        format!(
+            "{}, but Kafka's is {cluster}; move with a cluster link",
+            cluster_id::FORM
+        )
+    } else if node != target.node_id.to_string() {
+        format!(
+            "Kafka's node has the id {node}, and this one {}; set node.id={node}",
+            target.node_id
+        )
+    } else {
+        let [directory_id, hidden] = target.random.map(Uuid::from_random);
+        let chosen = [(cluster_id::CHOSEN.to_owned(), cluster.to_owned())].into();
+        return Ok(MetaProperties {
+            cluster_id: Some(cluster_id::generate(&chosen, hidden)),
+            node_id: target.node_id,
+            directory_id,
+        });
+    };
+    Err(ImportError::new(problem))
+}
+
+fn survey_partitions(
+    disk: &mut dyn Disk,
+    root: &Listing,
+    metadata: &Metadata,
+    progress: &mut Progress,
+    findings: &mut Findings,
+) -> Result<Vec<Partition>, ImportError> {
+    // Kafka too takes an unreadable checkpoint as empty.
+    let mut offsets = |name| {
+        let content = root.content(disk, name)?;
+        Ok::<_, ImportError>(checkpoint::parse_offsets(&content).unwrap_or_default())
+    };
+    let (starts, recovery_points) = (offsets(files::LOG_START)?, offsets(files::RECOVERY_POINT)?);
+    let is_clean = root.has(files::CLEAN_SHUTDOWN);
+
+    let (mut partitions, mut groups) = (Vec::new(), ForeignGroups::default());
+    for (topic_id, topic) in &metadata.state.topics {
+        for (index, kafka) in &topic.partitions {
+            let name = TopicPartition::new(&topic.name, *index);
+            let recovery_point = recovery_points.get(&name).copied();
+
+            // Kafka may have been killed before it created the directory.
+            if !root.has(&name.to_string()) && recovery_point.is_some() {
+                findings.reject(format!(
+                    "the directory {name} is missing; restore it, or delete the topic in Kafka"
+                ));
+            } else if !root.has(&name.to_string()) {
+                findings.note(format!(
+                    "{name} has no directory, and starts empty, as in Kafka"
+                ));
+            }
+
+            let known = Known {
+                topic_id: *topic_id,
+                leader_epoch: kafka.leader_epoch,
+                log_start: starts.get(&name).map_or(0, |start| 0.max(*start)),
+                flushed: if is_clean {
+                    Offset::MAX
+                } else {
+                    recovery_point.unwrap_or(0)
+                },
+                name,
+            };
+            match Partition::survey(disk, known, &mut groups, progress, findings) {
+                // It has no live state, and Seedlog creates its own.
+                Ok(_) if topic.name == SHARE_STATE_TOPIC => {}
+                Ok(partition) => partitions.push(partition),
+                Err(error) if error.storage_fault().is_some() => return Err(error),
+                Err(error) => findings.reject(error.to_string()),
+            }
+        }
+    }
+    groups
+        .problems()
+        .for_each(|problem| findings.reject(problem));
+    Ok(partitions)
+}
+
+/// Kafka's directory does not say what its static retention was, but records that it has kept do.
+fn check_retention(
+    partition: &Partition,
+    image: &MetadataImage,
+    target: &Target,
+    stopped_ms: i64,
+    findings: &mut Findings,
+) {
+    const RETENTION: &str = topic_keys::RETENTION_MS.name();
+    let topic = partition.known().name.topic.as_str();
+    let (layers, overrides) = (
+        image.layers(&target.settings, target.node_id),
+        image.topic_configs(topic),
+    );
+    let config = layers.log_config(overrides).ok();
+    let retention_ms = config.and_then(|it| it.retention_ms.filter(|_| it.cleanup_policy.delete));
+    let Some((oldest_ms, retention_ms)) = partition.oldest_ms().zip(retention_ms) else {
+        return;
+    };
+
+    let expires_ms = oldest_ms.saturating_add(retention_ms);
+    let is_chosen = overrides.contains_key(RETENTION)
+        || layers.topic_default(RETENTION).source != ConfigSource::Default;
+    if !is_chosen && expires_ms.saturating_add(RETENTION_DELAY_MS) < stopped_ms {
+        findings.reject(format!(
+            "Kafka has kept records of topic {topic} that the default retention of 7 days would delete; set log.retention.ms and \
+             log.cleanup.policy as in Kafka"
+        ));
+    } else if expires_ms < target.now.as_millis() {
+        findings.note(format!(
+            "topic {topic} has records older than its retention of {retention_ms} ms, which Seedlog deletes soon after its start"
+        ));
+    }
+}
