@@ -7,7 +7,8 @@ RUN cargo build --locked --profile dist -p seedlog
 FROM debian:bookworm-slim
 # Health checks call nc and netstat, and the Helm chart calls nc and openssl.
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates net-tools netcat-openbsd openssl tini && rm -rf /var/lib/apt/lists/*
-RUN useradd --uid 10001 --no-create-home seedlog
+# The volumes of Kafka's images belong to other users, and let the group root write.
+RUN useradd --uid 10001 --groups root --no-create-home seedlog
 # Our log directory and those of Kafka's images. A new volume takes their mode, and must suit any `--user`.
 RUN install -d -o seedlog -g seedlog -m 1777 /var/lib/seedlog /var/lib/kafka /var/lib/kafka/data /bitnami/kafka /bitnami/kafka/data /tmp/kraft-combined-logs /tmp/kafka-logs
 COPY --from=build /source/target/dist/seedlog /usr/local/bin/seedlog

@@ -10,8 +10,8 @@ use seedlog_app_test as test;
 use seedlog_commands::{
     acl, bench,
     bootstrap::{block_on, exit_status},
-    broker_config, cluster, consume, dev, dump, group, interrupts, link, output, produce, quota,
-    recover, releases, replay, schema, start, topic, transaction, user, voter,
+    broker_config, cluster, consume, dev, dump, group, import, interrupts, link, output, produce,
+    quota, recover, releases, replay, schema, start, topic, transaction, user, voter,
 };
 #[doc(inline)]
 pub use seedlog_commands::{dev::DevArgs, start::StartArgs};
@@ -111,6 +111,14 @@ enum Command {
   seedlog recover --log-dir /var/lib/seedlog --restored
   seedlog recover --from-remote server.properties")]
     Recover(recover::RecoverArgs),
+    /// Import the log directory of a stopped, single Kafka node, or remove Kafka's files afterwards
+    ///
+    /// Run this on the node's host, with the settings of `seedlog start`. Kafka's files are not changed, so you can go back.
+    #[command(after_help = "Examples:
+  seedlog import --config server.properties --dry-run
+  seedlog import --config server.properties
+  seedlog import --config server.properties --remove-kafka")]
+    Import(import::ImportArgs),
     /// Run a recorded node again, without a network or a data directory
     ///
     /// Writes the node's log to standard error, at the level of SEEDLOG_LOG. Exits with status 0 if the run was reproduced, 1 if it
@@ -180,6 +188,7 @@ fn execute(command: Command) -> ExitCode {
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
         Command::Recover(args) => recover::run(&args),
+        Command::Import(args) => import::run(&args),
         Command::Replay(args) => replay::run(&args),
         Command::Schema(command) => exit_status(schema::run(&command)),
         Command::Link(command) => exit_status(block_on(link::run(&command))),

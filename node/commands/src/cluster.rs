@@ -250,6 +250,8 @@ const fn fails_check(kind: ConditionKind, is_rolling: bool) -> bool {
     match kind {
         // The clock is probably right, and only expiry waits.
         ConditionKind::ClockJumped => false,
+        // They are the way back, and may stay for as long as the operator likes.
+        ConditionKind::KafkaFiles => false,
         // A restart makes these no worse, and may be their remedy.
         ConditionKind::DefaultsDiffer
         | ConditionKind::LinkPaused

@@ -40,6 +40,8 @@ pub mod frames;
 #[doc(hidden)]
 pub mod group;
 mod group_config;
+#[doc(hidden)]
+pub mod import;
 mod inputs;
 #[doc(hidden)]
 pub mod interrupts;

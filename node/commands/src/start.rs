@@ -2,6 +2,7 @@
 
 use std::{fmt::Display, process::ExitCode, sync::mpsc, thread, time::Duration};
 
+use seedlog_core::config::broker_keys;
 use seedlog_server::{
     config::{NodeConfig, SettingsError, ignored_variables},
     logging, node,
@@ -32,6 +33,22 @@ pub fn run(args: &StartArgs) -> ExitCode {
         return ExitCode::FAILURE;
     }
     start_logging();
+
+    // An import moves the log directory, so the settings are read again.
+    let args = &match super::import::before_start(&config) {
+        Ok(None) => args.with_override(None),
+        Ok(Some(bytes)) => {
+            let name = broker_keys::SEEDLOG_IMPORT_KAFKA_BYTES.name();
+            let args = args.with_override(Some(format!("{name}={bytes}")));
+            config = match load(&args) {
+                Ok(config) => config,
+                Err(error) => return config_error(error),
+            };
+            args
+        }
+        Err(failure) => return failure.print(),
+    };
+
     if !config.may_become_initial_voter() {
         return exit_code(node::run_broker(&config, Stop::Signals, None));
     }
@@ -138,6 +155,15 @@ pub struct StartArgs {
     #[arg(long = "override", value_name = "NAME=VALUE")]
     #[doc(hidden)]
     pub overrides: Vec<String>,
+}
+
+impl StartArgs {
+    fn with_override(&self, last: Option<String>) -> Self {
+        Self {
+            config: self.config.clone(),
+            overrides: self.overrides.iter().cloned().chain(last).collect(),
+        }
+    }
 }
 
 /// The same status as for invalid arguments.

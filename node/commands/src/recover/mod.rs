@@ -18,7 +18,7 @@ use seedlog_core::{
 };
 use seedlog_server::{
     Clock,
-    files::{DirLock, LogDirError, private},
+    files::{DirLock, LogDirError, imported, private},
 };
 
 use super::{
@@ -92,7 +92,8 @@ pub struct RecoverArgs {
 }
 
 pub fn run(args: &RecoverArgs) -> ExitCode {
-    let recovered = match (&args.log_dir, args.topic.as_deref().zip(args.partition)) {
+    let log_dir = args.log_dir.as_deref().map(imported::data_dir);
+    let recovered = match (&log_dir, args.topic.as_deref().zip(args.partition)) {
         (Some(root), Some((topic, partition))) => recover(args, root, topic, partition),
         (Some(root), None) => node::recover(args, root),
         (None, _) => {
@@ -173,12 +174,26 @@ fn recover(args: &RecoverArgs, root: &Path, topic: &str, partition: i32) -> io::
             backup.display()
         ))?;
         let path = root.join(segment.relative());
+        if imported::is_shared_with_kafka(&path) {
+            unshare(root, &path).map_err(|error| failure(&path, error))?;
+        }
         let file = File::options().write(true).open(&path);
         file.and_then(|file| file.set_len(*len))
             .and_then(|()| sync(&path))
             .map_err(|error| failure(&path, error))?;
     }
     apply(root, plan)
+}
+
+/// Replaces a segment with a copy, so that its truncation leaves Kafka's file whole.
+fn unshare(root: &Path, path: &Path) -> io::Result<()> {
+    // Recovery removes a leftover of this name.
+    let copy = path.with_extension("log.cleaned");
+    fs::copy(path, &copy)?;
+    set_owner(root, &File::open(&copy)?)?;
+    sync(&copy)?;
+    fs::rename(copy, path)?;
+    sync(path.parent().unwrap_or(root))
 }
 
 fn apply(root: &Path, plan: &Plan) -> io::Result<()> {

@@ -13,7 +13,7 @@ use std::{
 use seedlog_core::{
     config::{OverrideMap, broker_keys, parse_properties},
     logdir::{
-        cluster_id::{self, CHOSEN},
+        cluster_id::{self, CHOSEN, FORM},
         files::{META_PROPERTIES, MetaProperties},
     },
     security::without_passwords,
@@ -21,7 +21,10 @@ use seedlog_core::{
 };
 
 use super::{Problems, items, quorum, read_text};
-use crate::{files::private, sys};
+use crate::{
+    files::{imported::data_dir, private},
+    sys,
+};
 
 const FILE: &str = "bootstrap.properties";
 const VERSION: &str = "1";
@@ -32,8 +35,6 @@ pub(super) const ID_VARIABLES: [&str; 3] =
 const VOTERS: &str = broker_keys::CONTROLLER_QUORUM_VOTERS.name();
 const SERVERS: &str = broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name();
 const USERS: &str = broker_keys::SEEDLOG_SCRAM_INITIAL_USERS.name();
-/// The id becomes part of the keys in an object store.
-const ID_FORM: &str = "a cluster id has at most 64 of the characters A-Z, a-z, 0-9, - and _";
 
 /// The settings that stand for the flags of a format step.
 #[derive(Debug, Default)]
@@ -47,12 +48,12 @@ pub struct Format {
 impl Format {
     /// Takes `--cluster-id`. An id that cannot be used gets a warning, since earlier releases started with any.
     pub fn set_cluster_id(&mut self, id: &str) {
-        if is_valid_id(id.trim()) {
+        if cluster_id::is_valid(id.trim()) {
             self.settings
                 .insert(CHOSEN.to_owned(), id.trim().to_owned());
         } else {
             self.notes
-                .push(format!("the given cluster id has no effect: {ID_FORM}"));
+                .push(format!("the given cluster id has no effect: {FORM}"));
         }
     }
 
@@ -209,9 +210,9 @@ impl Format {
     ) {
         if settings
             .get(CHOSEN)
-            .is_some_and(|it| !is_valid_id(it.trim()))
+            .is_some_and(|it| !cluster_id::is_valid(it.trim()))
         {
-            problems.add(format!("{CHOSEN}: {ID_FORM}"));
+            problems.add(format!("{CHOSEN}: {FORM}"));
         }
         let is_new = !quorum::has_joined(&[dir.to_owned()]);
         let stored = Self::load(dir);
@@ -258,14 +259,7 @@ impl Format {
 /// Returns what `meta.properties` says, if it is readable.
 #[must_use]
 pub fn identity(dir: &Path) -> Option<MetaProperties> {
-    MetaProperties::parse(&fs::read(dir.join(META_PROPERTIES)).ok()?).ok()
-}
-
-fn is_valid_id(id: &str) -> bool {
-    id.len() <= 64
-        && id
-            .bytes()
-            .all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+    MetaProperties::parse(&fs::read(data_dir(dir).join(META_PROPERTIES)).ok()?).ok()
 }
 
 /// The voters of the format step elect a new cluster's first leader. Otherwise they only help to find the quorum, since the metadata

@@ -10,6 +10,7 @@ use std::{
 
 use seedlog_core::{
     config::{OverrideMap, broker_keys},
+    import::DATA_DIR,
     sorted::StableSort,
 };
 
@@ -324,7 +325,7 @@ fn may_hold(dir: &Path, is_wanted: impl Fn(&str) -> bool) -> bool {
 fn holds_data(dir: &Path) -> bool {
     may_hold(dir, |name| {
         let partition = name.rsplit_once('-').map(|(_, index)| index.parse::<u32>());
-        name.starts_with("meta.properties") || matches!(partition, Some(Ok(_)))
+        name.starts_with("meta.properties") || name == DATA_DIR || matches!(partition, Some(Ok(_)))
     })
 }
 

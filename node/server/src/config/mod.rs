@@ -22,6 +22,7 @@ use seedlog_core::{
 };
 
 use crate::{
+    files::imported,
     remote::ObjectStore,
     shard::{Limits, ThreadSettings},
     tls::NodeSecurity,
@@ -404,7 +405,7 @@ fn log_dirs(
             "metadata.log.dir: a separate metadata directory is not supported in this release; remove the setting",
         );
     }
-    dirs
+    dirs.iter().map(|dir| imported::data_dir(dir)).collect()
 }
 
 /// Messages report absolute paths.

@@ -172,12 +172,12 @@ impl NodeConfig {
 
 /// A node writes `meta.properties` at its first start, and adds the cluster id once it has a cluster.
 pub(super) fn has_joined(log_dirs: &[PathBuf]) -> bool {
-    log_dirs
-        .iter()
-        .any(|dir| match fs::read(dir.join(META_PROPERTIES)) {
+    log_dirs.iter().any(|dir| {
+        match fs::read(crate::files::imported::data_dir(dir).join(META_PROPERTIES)) {
             Ok(bytes) => !MetaProperties::parse(&bytes).is_ok_and(|meta| meta.cluster_id.is_none()),
             Err(error) => error.kind() != io::ErrorKind::NotFound,
-        })
+        }
+    })
 }
 
 /// Returns whether an address is that of a controller listener of this node.

@@ -22,6 +22,8 @@ mod creator;
 mod descriptors;
 mod directories;
 mod fault;
+#[doc(hidden)]
+pub mod imported;
 mod journal;
 mod lock;
 mod order;

@@ -355,7 +355,9 @@ impl Table {
         } else {
             File::options()
         };
-        options.read(true).write(true);
+        // A truncation then fails, and the replica is fetched again. Only a follower truncates a sealed segment.
+        let is_shared = !create && super::imported::is_shared_with_kafka(&os_path);
+        options.read(true).write(!is_shared);
         let file = self.with_descriptor(|| options.open(&os_path))?;
         Ok(OpenFile::new(file, &self.open))
     }

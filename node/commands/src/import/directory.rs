@@ -1,0 +1,181 @@
+//! Performs an import's file operations, and keeps Kafka and other imports away meanwhile.
+
+use std::{
+    fs::{self, File, TryLockError},
+    io::{self, Read as _, Seek as _, SeekFrom},
+    os::unix::fs::{FileExt as _, MetadataExt as _, chown},
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use rustix::{
+    fs::{FlockOperation, fcntl_lock},
+    io::Errno,
+    process::geteuid,
+};
+use seedlog_core::{
+    import::{Change, Disk, size},
+    storage::{DirEntry, EntryKind, StorageFault},
+};
+use seedlog_server::files::{fault, private};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Kafka's log directory.
+pub(super) struct Directory {
+    root: PathBuf,
+    /// The user and the group that root gives new files to, so that the node can use them.
+    owner: Option<(u32, u32)>,
+    print: fn(&str),
+    reported_at: Instant,
+    locks: Vec<File>,
+}
+
+impl Directory {
+    pub(super) fn new(root: &Path, print: fn(&str)) -> Self {
+        let metadata = fs::metadata(root).ok().filter(|_| geteuid().is_root());
+        Self {
+            root: root.to_owned(),
+            owner: metadata.map(|it| (it.uid(), it.gid())),
+            print,
+            reported_at: Instant::now(),
+            locks: Vec::new(),
+        }
+    }
+
+    pub(super) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// Needs no write access to Kafka's lock file, and creates none. The error is a message for the operator.
+    pub(super) fn lock(&mut self) -> Result<(), String> {
+        let directory = File::open(&self.root).map_err(|error| error.to_string())?;
+        // Not every network file system can lock a directory.
+        if matches!(directory.try_lock(), Err(TryLockError::WouldBlock)) {
+            return Err("another import is running; wait for it".to_owned());
+        }
+        self.locks.push(directory);
+
+        let file = match File::open(self.root.join(".lock")) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            result => {
+                result.map_err(|error| format!(".lock: {error}{}", self.access_remedy(".lock")))?
+            }
+        };
+        match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
+            Ok(()) => self.locks.push(file),
+            Err(Errno::AGAIN | Errno::ACCESS) => return Err("Kafka is running; stop it".to_owned()),
+            Err(errno) => return Err(format!(".lock: {errno}")),
+        }
+        Ok(())
+    }
+
+    /// Names the owner of a path, or of its closest visible ancestor, if that is another user.
+    pub(super) fn access_remedy(&self, path: &str) -> String {
+        let path = self.root.join(path);
+        let owner = path
+            .ancestors()
+            .find_map(|it| Some(it.metadata().ok()?.uid()));
+        match owner.filter(|owner| *owner != geteuid().as_raw()) {
+            Some(owner) => {
+                format!("; run as user {owner}, who owns it (--user {owner} for a container)")
+            }
+            None => String::new(),
+        }
+    }
+
+    /// Returns `None` if the file system does not tell.
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        let found = rustix::fs::statvfs(&self.root).ok()?;
+        (found.f_blocks > 0).then(|| found.f_bavail.saturating_mul(found.f_frsize))
+    }
+
+    fn give_away(&self, path: &Path) -> io::Result<()> {
+        (self.owner).map_or(Ok(()), |(user, group)| chown(path, Some(user), Some(group)))
+    }
+
+    fn perform(&self, change: Change<'_>) -> io::Result<()> {
+        let path = |relative: &str| self.root.join(relative);
+        match change {
+            Change::CreateDir(dir) => {
+                private::create_dir(&path(dir))?;
+                self.give_away(&path(dir))
+            }
+            Change::Write(file, at, bytes) => {
+                let file = path(file);
+                private::file_options(&file)
+                    .open(&file)?
+                    .write_all_at(bytes, at)?;
+                self.give_away(&file)
+            }
+            // Some file systems have no hard links.
+            Change::Share(from, to) => fs::hard_link(path(from), path(to)).or_else(|_| {
+                fs::copy(path(from), path(to))?;
+                self.give_away(&path(to))
+            }),
+            Change::SyncFile(name) | Change::SyncDir(name) => File::open(path(name))?.sync_all(),
+            Change::Rename(from, to) => fs::rename(path(from), path(to)),
+            Change::Remove(name) => match fs::symlink_metadata(path(name)) {
+                Ok(found) if found.is_dir() => fs::remove_dir_all(path(name)),
+                Ok(_) => fs::remove_file(path(name)),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                Err(error) => Err(error),
+            },
+        }
+    }
+}
+
+impl Disk for Directory {
+    fn list(&mut self, dir: &str) -> Result<Vec<DirEntry>, StorageFault> {
+        let describe = |entry: io::Result<fs::DirEntry>| {
+            let entry = entry?;
+            // A partition's directory may be a link to another disk. A dangling link must not pass for a missing directory.
+            let metadata = fs::metadata(entry.path()).or_else(|_| entry.metadata())?;
+            let kind = match metadata.is_dir() {
+                true => EntryKind::Dir,
+                false => EntryKind::File {
+                    len: metadata.len(),
+                },
+            };
+            let name = entry.file_name().to_string_lossy().into_owned();
+            Ok(DirEntry { name, kind })
+        };
+        fs::read_dir(self.root.join(dir))
+            .and_then(|entries| entries.map(describe).collect())
+            .map_err(|error| fault(&error))
+    }
+
+    fn read(&mut self, path: &str, at: u64, len: usize) -> Result<Bytes, StorageFault> {
+        let read = || {
+            let mut file = File::open(self.root.join(path))?;
+            let mut bytes = Vec::with_capacity(len);
+            file.seek(SeekFrom::Start(at))?;
+            file.take(len as u64).read_to_end(&mut bytes)?;
+            Ok(bytes.into())
+        };
+        read().map_err(|error: io::Error| fault(&error))
+    }
+
+    /// Linux links only a user's own files, and the node must still be able to write them once Kafka's names are gone.
+    fn can_share(&mut self, path: &str) -> bool {
+        let user = self
+            .owner
+            .map_or_else(|| geteuid().as_raw(), |(user, _)| user);
+        let device = fs::metadata(&self.root).ok().map(|it| it.dev());
+        fs::symlink_metadata(self.root.join(path)).is_ok_and(|it| {
+            it.is_file() && it.uid() == user && it.mode() & 0o200 != 0 && Some(it.dev()) == device
+        })
+    }
+
+    fn change(&mut self, change: Change<'_>) -> Result<(), StorageFault> {
+        self.perform(change).map_err(|error| fault(&error))
+    }
+
+    fn progress(&mut self, step: &str, done: u64, total: u64) {
+        if self.reported_at.elapsed() >= PROGRESS_INTERVAL {
+            self.reported_at = Instant::now();
+            (self.print)(&format!("{step} {} of {}", size(done), size(total)));
+        }
+    }
+}
