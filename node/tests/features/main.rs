@@ -10,6 +10,7 @@ mod compaction;
 mod embedded;
 mod failover;
 mod groups;
+mod import;
 mod kills;
 mod linking;
 mod replay;

@@ -253,6 +253,13 @@ impl Disk {
         }
     }
 
+    /// Performs an fsync that takes no time.
+    #[doc(hidden)]
+    pub fn sync_at_once(&mut self, files: &[FileId], dirs: &[FilePath]) {
+        let scope = self.sync_scope(files, dirs);
+        self.sync(&scope, true);
+    }
+
     /// Lets an operation other than a sync take effect.
     #[doc(hidden)]
     pub fn apply(&mut self, op: &FileOp) -> Result<OpResult, StorageFault> {
