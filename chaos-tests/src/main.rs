@@ -448,6 +448,18 @@ fn run_drill(arguments: &DrillArguments) -> Outcome {
         .iter()
         .map(|id| bug(id))
         .collect::<Result<_, _>>()?;
+    let has_drill = |bug: &&Planted| {
+        DRILLS
+            .iter()
+            .any(|it| it.bug == **bug && it.family == family)
+    };
+    if let Some(bug) = wanted.iter().find(|bug| !has_drill(bug)) {
+        let id = bug.id();
+        let message = format!(
+            "this swarm has no drill for {id}; it is in the other swarm (--cluster), or only a unit test finds it"
+        );
+        return Err(message.into());
+    }
     let drills = DRILLS.iter().filter(|drill| {
         drill.family == family && (wanted.is_empty() || wanted.contains(&drill.bug))
     });

@@ -52,7 +52,12 @@ impl StoredState {
         self.0.keys().chain(replayed.0.keys()).find_map(|name| {
             let memory = self.text(name)?;
             let replay = replayed.text(name)?;
-            (memory != replay).then(|| format!("{name} is {memory}, and {replay} after a replay"))
+            (memory != replay).then(|| {
+                let pairs = memory.chars().zip(replay.chars());
+                let same = pairs.take_while(|(one, other)| one == other).count();
+                let [memory, replay] = [memory, replay].map(|text| excerpt(text, same));
+                format!("{name} is {memory}, and {replay} after a replay")
+            })
         })
     }
 
@@ -60,6 +65,19 @@ impl StoredState {
     fn text(&self, name: &str) -> Option<&str> {
         self.0.get(name).map_or(Some("missing"), Option::as_deref)
     }
+}
+
+/// Returns the part of a long value around the character at `index`.
+fn excerpt(text: &str, index: usize) -> String {
+    const AROUND: usize = 100;
+    let skipped = index.saturating_sub(AROUND);
+    let part: String = text.chars().skip(skipped).take(2 * AROUND).collect();
+    let dots = |is_shortened: bool| if is_shortened { "..." } else { "" };
+    format!(
+        "{}{part}{}",
+        dots(skipped > 0),
+        dots(!text.ends_with(&part))
+    )
 }
 
 /// Reads whole files.

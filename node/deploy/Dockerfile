@@ -7,8 +7,9 @@ RUN cargo build --locked --profile dist -p seedlog
 FROM debian:bookworm-slim
 # Health checks call nc and netstat, and the Helm chart calls nc and openssl.
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates net-tools netcat-openbsd openssl tini && rm -rf /var/lib/apt/lists/*
-# The volumes of Kafka's images belong to other users, and let the group root write.
-RUN useradd --uid 10001 --groups root --no-create-home seedlog
+# Only Kafka's user can read all of Kafka's files: 1000, or 1001 in Bitnami's image.
+ARG USER_ID=10001
+RUN useradd --uid $USER_ID --no-create-home seedlog
 # Our log directory and those of Kafka's images. A new volume takes their mode, and must suit any `--user`.
 RUN install -d -o seedlog -g seedlog -m 1777 /var/lib/seedlog /var/lib/kafka /var/lib/kafka/data /bitnami/kafka /bitnami/kafka/data /tmp/kraft-combined-logs /tmp/kafka-logs
 COPY --from=build /source/target/dist/seedlog /usr/local/bin/seedlog
@@ -28,7 +29,7 @@ COPY --chown=seedlog node/deploy/image/configure /etc/confluent/docker/bash-conf
 COPY node/deploy/image/configure /opt/bitnami/scripts/kafka/setup.sh
 COPY node/deploy/image/entrypoint /opt/bitnami/scripts/kafka/entrypoint.sh
 COPY node/deploy/image/entrypoint /__cacert_entrypoint.sh
-USER 10001
+USER $USER_ID
 WORKDIR /var/lib/seedlog
 # Makes the node look for the mounts of Kafka's images.
 ENV SEEDLOG_IMAGE=1

@@ -82,7 +82,9 @@ impl KafkaFiles {
         name: &str,
         listing: &Listing,
     ) -> Result<(), ImportError> {
-        self.bytes += listing.files().map(|it| it.1).sum::<u64>();
+        // An index is small, or else preallocated and sparse.
+        let files = listing.files().filter(|it| !it.0.ends_with("index"));
+        self.bytes += files.map(|it| it.1).sum::<u64>();
 
         // A Kafka that gives up at the imported directory has already written to its metadata log, but has served nothing.
         if name == METADATA_LOG {
@@ -112,13 +114,17 @@ impl KafkaFiles {
         format!("{MARKER}{:08x}", self.fingerprint)
     }
 
-    /// Returns whether the partitions differ from those that were imported.
+    /// Returns the names of the files and directories, some of which may be missing.
+    #[must_use]
+    pub fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    /// Returns false only if [`DATA_DIR`] is an import of these partitions as they are now, or if their removal has begun.
     pub fn have_changed(&self, disk: &mut dyn Disk) -> Result<bool, ImportError> {
         // A removal begins with the identity.
         let can_start = Listing::read(disk, "")?.has(META_PROPERTIES);
-        let imported = Listing::read(disk, DATA_DIR)?;
-        let mut markers = imported.files().filter(|it| it.0.starts_with(MARKER));
-        Ok(can_start && markers.any(|it| it.0 != self.marker()))
+        Ok(can_start && !Listing::read(disk, DATA_DIR)?.has(&self.marker()))
     }
 
     /// Removes them. After an interruption, Kafka cannot start on the rest, and the removal can be repeated.

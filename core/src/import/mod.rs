@@ -38,10 +38,10 @@ use crate::{
     logdir::{
         cluster_id,
         files::{self, MetaProperties},
-        names::METADATA_LOG,
+        names::{self, METADATA_LOG},
     },
     raft::{StoredLog, Voter},
-    sorted::SortedMap,
+    sorted::{SortedMap, SortedSet},
     storage::{FilePath, LogDirId},
     time::Timestamp,
 };
@@ -50,6 +50,8 @@ use crate::{
 pub const DATA_DIR: &str = "seedlog.imported";
 const PARTIAL_DIR: &str = "seedlog.importing";
 
+/// The node must still be able to write its metadata and its journal.
+const SPARE_BYTES: u64 = 16 << 20;
 /// Records that expired this long before Kafka stopped show that Kafka had a longer retention.
 const RETENTION_DELAY_MS: i64 = 3_600_000;
 
@@ -98,6 +100,7 @@ impl Import {
         let mut findings = Findings::default();
         let mut progress = Progress::new("checked", kafka_files.bytes());
         let partitions = survey_partitions(disk, &root, &metadata, &mut progress, &mut findings)?;
+        note_strays(&kafka_files, &metadata, &mut findings);
         let mut epochs = SortedMap::new();
         for partition in &partitions {
             let known = partition.known();
@@ -131,7 +134,12 @@ impl Import {
     /// Returns the space that [`Self::write`] takes, roughly.
     #[must_use]
     pub fn needed_bytes(&self) -> u64 {
-        self.partitions.iter().map(Partition::needed_bytes).sum()
+        SPARE_BYTES
+            + self
+                .partitions
+                .iter()
+                .map(Partition::needed_bytes)
+                .sum::<u64>()
     }
 
     /// Returns what is imported, and what will differ. The lines may quote names that clients have chosen.
@@ -338,6 +346,27 @@ fn survey_partitions(
     Ok(partitions)
 }
 
+fn note_strays(files: &KafkaFiles, metadata: &Metadata, findings: &mut Findings) {
+    let mut known = SortedSet::from([METADATA_LOG.to_owned()]);
+    for topic in metadata.state.topics.values() {
+        known.extend(
+            topic
+                .partitions
+                .keys()
+                .map(|index| format!("{}-{index}", topic.name)),
+        );
+    }
+    for name in files
+        .names()
+        .iter()
+        .filter(|it| names::partition(it).is_some() && !known.contains(*it))
+    {
+        findings.note(format!(
+            "{name} belongs to none of Kafka's topics, so it is not imported; --remove-kafka deletes it with Kafka's files"
+        ));
+    }
+}
+
 /// Kafka's directory does not say what its static retention was, but records that it has kept do.
 fn check_retention(
     partition: &Partition,
@@ -352,9 +381,19 @@ fn check_retention(
         image.layers(&target.settings, target.node_id),
         image.topic_configs(topic),
     );
-    let config = layers.log_config(overrides).ok();
-    let retention_ms = config.and_then(|it| it.retention_ms.filter(|_| it.cleanup_policy.delete));
-    let Some((oldest_ms, retention_ms)) = partition.oldest_ms().zip(retention_ms) else {
+    let Some(config) = (layers.log_config(overrides).ok()).filter(|it| it.cleanup_policy.delete)
+    else {
+        return;
+    };
+    if let Some(bytes) = config
+        .retention_bytes
+        .filter(|it| it.unsigned_abs() < partition.bytes())
+    {
+        findings.note(format!(
+            "topic {topic} exceeds its retention of {bytes} bytes, so Seedlog may delete records soon after its start"
+        ));
+    }
+    let Some((oldest_ms, retention_ms)) = partition.oldest_ms().zip(config.retention_ms) else {
         return;
     };
 

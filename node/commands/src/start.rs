@@ -110,6 +110,9 @@ pub(crate) fn without_environment(mut config: NodeConfig) -> NodeConfig {
 }
 
 pub(crate) fn run_node(config: &NodeConfig) -> ExitCode {
+    if let Err(failure) = super::import::check_imported(config) {
+        return failure.print();
+    }
     start_logging();
     exit_code(node::run_broker(config, Stop::Signals, None))
 }

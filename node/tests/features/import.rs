@@ -136,3 +136,34 @@ fn kafkas_files_are_removed_only_from_a_stopped_node_that_has_all_their_records(
     assert_eq!(Connection::to(broker.address()).values("large").len(), 30);
     assert!(broker.stop().success());
 }
+
+#[test]
+fn mistakes_cost_none_of_kafkas_files() {
+    let dir = temp_dir();
+    let site = kafka_site(dir.path());
+    let before = kafka_files(&site.log_dir());
+    for wrong in [dir.path().to_owned(), site.log_dir().join("orders-0")] {
+        let (_, error) = import(
+            &site,
+            &["--override", &format!("log.dirs={}", wrong.display())],
+        );
+        assert!(error.contains("Kafka's data is in"), "{error}");
+    }
+
+    let mut recover = Command::new(paths::binary());
+    recover.args("recover -t orders -p 0 --accept-data-loss --log-dir".split(' '));
+    assert!(
+        !recover
+            .arg(site.log_dir())
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+
+    // An emptied import must not pass for one.
+    fs::create_dir(site.log_dir().join("seedlog.imported")).unwrap();
+    assert!(site.start_rejected().1.contains("is not their import"));
+    assert!(!import(&site, &["--remove-kafka", "--accept-data-loss"]).0);
+    assert!(kafka_files(&site.log_dir()) == before);
+}

@@ -373,7 +373,7 @@ impl Cluster {
 
 fn describe(twin: &Twin, node: usize) -> String {
     format!(
-        "a {} request with a stale {} to broker {}",
+        "{} with a stale {}, sent to broker {},",
         twin.api,
         twin.field,
         node + 1

@@ -126,6 +126,13 @@ impl State {
                     .to_owned(),
             );
         }
+        if fixed.text_of(broker_keys::AUTHORIZER_CLASS_NAME).is_none()
+            && !self.credentials.is_empty()
+        {
+            findings.note(
+                "without authorizer.class.name, every user may do everything; set it if Kafka had an authorizer".to_owned(),
+            );
+        }
         if !self.tokens.is_empty() {
             findings.reject(
                 "Seedlog has no delegation tokens; give their clients other credentials, and expire the tokens with \

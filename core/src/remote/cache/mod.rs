@@ -40,12 +40,14 @@ pub(crate) enum Miss {
 }
 
 /// Who misses an entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
     /// It starts no download.
     CachedOnly,
     /// It waits its turn.
     Reader,
+    /// It has had its turn for an earlier download, which this one completes. It goes before other readers, but displaces none.
+    FollowUp,
     /// It would fail if it waited much longer, so it goes before all readers, and may displace their entries.
     First,
 }
@@ -56,8 +58,8 @@ impl Urgency {
     /// Behind a long queue, it would arrive after that one has left, again and again.
     pub(crate) const fn of_follow_up(self) -> Self {
         match self {
-            Self::CachedOnly => Self::CachedOnly,
-            Self::Reader | Self::First => Self::First,
+            Self::Reader => Self::FollowUp,
+            other => other,
         }
     }
 }
@@ -143,10 +145,14 @@ impl<T: Clone> Cache<T> {
             asked_at: now,
         });
         queued.asked_at = now;
-        if urgency == Urgency::First && queued.urgency != urgency {
+        if urgency > queued.urgency {
             queued.urgency = urgency;
             self.queue.retain(|other| *other != key);
-            self.queue.push_front(key);
+            let is_ahead = |other: &&CacheKey| {
+                urgency < Urgency::First && self.queued[*other].urgency >= urgency
+            };
+            let position = self.queue.iter().take_while(is_ahead).count();
+            self.queue.insert(position, key);
         } else if is_new {
             self.queue.push_back(key);
         }

@@ -195,3 +195,18 @@ fn renewed_turn_outlasts_the_others() {
     assert_eq!(bench.settle(), [0, 6, 7, 8]);
     assert!(bench.cache.is_queued(&key(9)));
 }
+
+#[test]
+fn follow_up_goes_before_other_readers_but_displaces_nothing() {
+    let mut bench = Bench::full();
+    bench.ask(4, 1, Urgency::Reader);
+    for number in [5, 6] {
+        bench.ask(number, 1, Urgency::Reader.of_follow_up());
+    }
+    assert_eq!(bench.settle(), [0, 1, 2, 3]);
+
+    bench.cache.release(bench.now, &key(1));
+    assert_eq!(bench.settle(), [0, 2, 3, 5]);
+    bench.cache.release(bench.now, &key(2));
+    assert_eq!(bench.settle(), [0, 3, 5, 6]);
+}

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use rustix::{
-    fs::{FlockOperation, fcntl_lock},
+    fs::{Access, FlockOperation, access, fcntl_lock},
     io::Errno,
     process::geteuid,
 };
@@ -82,6 +82,19 @@ impl Directory {
                 format!("; run as user {owner}, who owns it (--user {owner} for a container)")
             }
             None => String::new(),
+        }
+    }
+
+    /// Checks that this user may add and remove entries, unless the path is no directory. The error is a message for the operator.
+    pub(super) fn check_writable(&self, dir: &str) -> Result<(), String> {
+        let path = self.root.join(dir);
+        match access(&path, Access::WRITE_OK | Access::EXEC_OK) {
+            Err(errno) if path.is_dir() => Err(format!(
+                "{} is not writable: {errno}{}",
+                path.display(),
+                self.access_remedy(dir)
+            )),
+            _ => Ok(()),
         }
     }
 

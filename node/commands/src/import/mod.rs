@@ -3,17 +3,17 @@
 mod directory;
 
 use std::{
+    fs,
     path::{Path, PathBuf},
     process::ExitCode,
 };
 
 use seedlog_core::{
     config::{StaticConfig, broker_keys},
-    import::{
-        DATA_DIR, Disk as _, Import, ImportError, KafkaFiles, Target, is_kafka_directory, size,
-    },
+    import::{DATA_DIR, Import, ImportError, KafkaFiles, Target, is_kafka_directory, size},
+    logdir::files::META_PROPERTIES,
     protocol::Listener,
-    storage::{EntryKind, FaultKind},
+    storage::FaultKind,
 };
 use seedlog_server::{Clock, config::NodeConfig, files::DirLock, sys};
 
@@ -24,8 +24,9 @@ use crate::{
 };
 
 const SETTING: &str = broker_keys::SEEDLOG_IMPORT_KAFKA.name();
-/// The node must still be able to write its metadata and its journal.
-const SPARE_BYTES: u64 = 16 << 20;
+const METADATA_LOG: &str = "__cluster_metadata-0";
+/// How far a mistaken `log.dirs` is from the right one, as `/bitnami` is from `/bitnami/kafka/data`.
+const NEARBY_LEVELS: u32 = 2;
 
 /// Options of `seedlog import`.
 #[derive(Debug, clap::Args)]
@@ -99,9 +100,7 @@ pub(crate) fn before_start(config: &NodeConfig) -> Result<Option<u64>, Failure> 
     );
     if !site.is_imported {
         let is_wanted = site.settings().get(broker_keys::SEEDLOG_IMPORT_KAFKA) == Some(true);
-        // The start reports a directory that it cannot read.
-        let is_kafkas = is_kafka_directory(&mut site.directory, "").unwrap_or(false);
-        match (is_kafkas, is_wanted) {
+        match (belongs_to_kafka(site.directory.root()), is_wanted) {
             (true, true) => site.import(false)?,
             (true, false) => {
                 site.verb = "use";
@@ -114,11 +113,32 @@ pub(crate) fn before_start(config: &NodeConfig) -> Result<Option<u64>, Failure> 
             (false, false) => return Ok(None),
         }
     }
-    if !site.directory.root().join("meta.properties").exists() {
-        return Ok(None);
+    site.check_imported()
+}
+
+/// Like [`before_start`], for a node that imports nothing.
+pub(crate) fn check_imported(config: &NodeConfig) -> Result<Option<u64>, Failure> {
+    let mut site = Site::new(config, |_| {});
+    match site.is_imported {
+        true => site.check_imported(),
+        false => Ok(None),
     }
-    site.verb = "use";
-    site.unchanged_files().map(|files| Some(files.bytes()))
+}
+
+/// Returns whether a directory is one on which Kafka has run.
+pub(crate) fn belongs_to_kafka(dir: &Path) -> bool {
+    // Whoever uses the directory next reports that it is unreadable.
+    is_kafka_directory(&mut Directory::new(dir, |_| {}), "").unwrap_or(false)
+}
+
+/// Returns a directory of Kafka's at most `depth` levels below `dir`.
+fn find_below(dir: &Path, depth: u32) -> Option<PathBuf> {
+    let entries = fs::read_dir(dir).ok().filter(|_| depth > 0)?.flatten();
+    let mut directories = entries.map(|it| it.path()).filter(|it| it.is_dir());
+    directories.find_map(|it| match belongs_to_kafka(&it) {
+        true => Some(it),
+        false => find_below(&it, depth - 1),
+    })
 }
 
 impl<'a> Site<'a> {
@@ -167,35 +187,42 @@ impl<'a> Site<'a> {
         }
     }
 
-    /// Lets a node start without Kafka's data, as in a new installation, unless that data is one level down.
-    fn check_is_new(&mut self) -> Result<(), Failure> {
-        let entries = self.directory.list("").unwrap_or_default();
-        if entries.iter().any(|it| it.name == "__cluster_metadata-0") {
+    fn check_imported(&mut self) -> Result<Option<u64>, Failure> {
+        if !self.directory.root().join(META_PROPERTIES).exists() {
+            return Ok(None);
+        }
+        self.verb = "use";
+        self.unchanged_files().map(|files| Some(files.bytes()))
+    }
+
+    /// Lets a node start without Kafka's data, as in a new installation, unless that data is close by.
+    fn check_is_new(&self) -> Result<(), Failure> {
+        let root = self.directory.root();
+        if root.join(METADATA_LOG).exists() {
             return Ok(());
         }
-        self.check_subdirectories()?;
-        let dir = escaped(self.directory.root().display());
-        tracing::warn!(target: "seedlog::cli::import", "{SETTING} is set, but Kafka has not run on {dir}; starting a new cluster");
+        self.check_nearby()?;
+        let dir = escaped(root.display());
+        tracing::warn!(target: "seedlog::cli::import", "{SETTING} is set, but Kafka has not run on {dir}; starting without its data");
         Ok(())
     }
 
-    fn check_subdirectories(&mut self) -> Result<(), Failure> {
-        let entries = self.directory.list("").unwrap_or_default();
-        for entry in entries.iter().filter(|it| it.kind == EntryKind::Dir) {
-            if is_kafka_directory(&mut self.directory, &entry.name).unwrap_or(false) {
-                let dir = self.directory.root().join(&entry.name);
-                return Err(self.failure(format!(
-                    "Kafka's data is in {}; set log.dirs to that",
-                    dir.display()
-                )));
-            }
+    fn check_nearby(&self) -> Result<(), Failure> {
+        let root = self.directory.root();
+        let above = root.ancestors().skip(1).take(NEARBY_LEVELS as usize);
+        let above = above.map(Path::to_owned).find(|it| belongs_to_kafka(it));
+        match above.or_else(|| find_below(root, NEARBY_LEVELS)) {
+            Some(dir) => Err(self.failure(format!(
+                "Kafka's data is in {}; set log.dirs to that",
+                dir.display()
+            ))),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     fn import(&mut self, is_dry_run: bool) -> Result<(), Failure> {
         if !is_kafka_directory(&mut self.directory, "").map_err(|it| self.explain(&it))? {
-            self.check_subdirectories()?;
+            self.check_nearby()?;
             return Err(self.failure("Kafka has not run on it; set log.dirs as in Kafka"));
         }
         let (config, node_id) = (self.config, self.config.node_id);
@@ -209,6 +236,9 @@ impl<'a> Site<'a> {
             ));
         }
         self.directory.lock().map_err(|it| self.failure(it))?;
+        self.directory
+            .check_writable("")
+            .map_err(|it| self.failure(it))?;
 
         let random = || sys::random().map_err(|error| self.failure(error.to_string()));
         let target = Target {
@@ -224,10 +254,10 @@ impl<'a> Site<'a> {
         if !is_dry_run {
             Import::clear(&mut self.directory).map_err(|it| self.explain(&it))?;
         }
-        let needed = import.needed_bytes() + SPARE_BYTES;
+        let needed = import.needed_bytes();
         if let Some(free) = self.directory.free_bytes().filter(|free| *free < needed) {
             return Err(self.failure(format!(
-                "it has {} of free space, and needs {}; free some space. Large segments take none if this user owns them",
+                "it has {} of free space, and needs {}; free some space",
                 size(free),
                 size(needed)
             )));
@@ -256,7 +286,7 @@ impl<'a> Site<'a> {
             .map_err(|it| self.explain(&it))?
         {
             return Err(self.failure(format!(
-                "Kafka's files have changed since the import, so Kafka may have records that Seedlog lacks. To keep Kafka's, move \
+                "Kafka's files have changed since the import, or {DATA_DIR} is not their import, so Kafka may have records that Seedlog lacks. To keep Kafka's, move \
                  {DATA_DIR} elsewhere and import again. To keep Seedlog's, run `seedlog import --remove-kafka --accept-data-loss`"
             )));
         }
@@ -280,9 +310,13 @@ impl<'a> Site<'a> {
     fn remove_kafka(&mut self, args: &ImportArgs) -> Result<(), Failure> {
         self.verb = "remove Kafka's files from";
         let own = self.directory.root().join(DATA_DIR);
-        if !self.is_imported || !own.join("meta.properties").exists() {
+        if !self.is_imported
+            || ![META_PROPERTIES, METADATA_LOG]
+                .iter()
+                .all(|it| own.join(it).exists())
+        {
             return Err(
-                self.failure("it has not been imported, or this user cannot read the import")
+                self.failure("it has not been imported, or the import is incomplete, or this user cannot read it")
             );
         }
         self.directory.lock().map_err(|it| self.failure(it))?;
@@ -296,6 +330,13 @@ impl<'a> Site<'a> {
             true => KafkaFiles::read(&mut self.directory).map_err(|it| self.explain(&it))?,
             false => self.unchanged_files()?,
         };
+
+        // The first removal ends the way back, so the others must not fail.
+        for name in files.names().iter().map(String::as_str).chain([""]) {
+            self.directory
+                .check_writable(name)
+                .map_err(|it| self.failure(it))?;
+        }
 
         let bytes = size(files.bytes());
         if args.dry_run {

@@ -133,6 +133,12 @@ fn check(root: &Path, topic: &str) -> io::Result<()> {
     if read(&root.join(files::META_PROPERTIES))?.is_none() {
         return Err(failure(root, NOT_A_LOG_DIR));
     }
+    if super::import::belongs_to_kafka(root) {
+        return Err(failure(
+            root,
+            "it is Apache Kafka's directory, which Seedlog does not change; see seedlog import",
+        ));
+    }
     Ok(())
 }
 
@@ -174,7 +180,7 @@ fn recover(args: &RecoverArgs, root: &Path, topic: &str, partition: i32) -> io::
             backup.display()
         ))?;
         let path = root.join(segment.relative());
-        if imported::is_shared_with_kafka(&path) {
+        if fs::metadata(&path).is_ok_and(|it| it.nlink() > 1) {
             unshare(root, &path).map_err(|error| failure(&path, error))?;
         }
         let file = File::options().write(true).open(&path);
@@ -185,7 +191,7 @@ fn recover(args: &RecoverArgs, root: &Path, topic: &str, partition: i32) -> io::
     apply(root, plan)
 }
 
-/// Replaces a segment with a copy, so that its truncation leaves Kafka's file whole.
+/// Replaces a segment with a copy, so that its truncation leaves a hard link whole, such as Kafka's after an import.
 fn unshare(root: &Path, path: &Path) -> io::Result<()> {
     // Recovery removes a leftover of this name.
     let copy = path.with_extension("log.cleaned");

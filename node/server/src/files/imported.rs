@@ -20,8 +20,7 @@ pub fn data_dir(log_dir: &Path) -> PathBuf {
 }
 
 /// Returns whether a file is also Kafka's, so that nothing may write to it.
-#[must_use]
-pub fn is_shared_with_kafka(path: &Path) -> bool {
+pub(super) fn is_shared_with_kafka(path: &Path) -> bool {
     let kafkas = || {
         let partition = path.parent()?;
         let imported = partition.parent().filter(|it| it.ends_with(DATA_DIR))?;

@@ -4,7 +4,7 @@ import re
 import shutil
 from pathlib import Path
 
-from commands import CHECKOUT, attempt, run, wait
+from commands import CHECKOUT, run, wait
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 # No image can be pulled. This one has the user and the permissions of Apache's, and reads its settings from the same variables.
@@ -42,6 +42,7 @@ services:
 volumes:
   data:
 """
+GUIDE = CHECKOUT / "book/src/guide/move-from-kafka.md"
 CLIENT = {"bootstrap.servers": "127.0.0.1:9092", "log_level": 0}
 
 
@@ -55,8 +56,8 @@ def build_kafka_image(context: Path) -> None:
 
 
 def edited_as_in_the_guide(compose: str) -> str:
-    page = (CHECKOUT / "book/src/guide/move-from-kafka.md").read_text()
-    (removed,), (image, variable) = (re.findall(rf"(?m)^{sign}( +\S.*)$", page.split("```")[1]) for sign in ("-", r"\+"))
+    page = GUIDE.read_text()
+    (removed,), (image, variable) = (re.findall(rf"(?m)^{sign}( +\S.*)$", page.split("```diff")[1].split("```")[0]) for sign in ("-", r"\+"))
     return compose.replace(removed, image).replace("environment:\n", f"environment:\n{variable}\n")
 
 
@@ -68,7 +69,7 @@ def test_a_compose_file_moves_by_two_lines(tmp_path: Path) -> None:
 
     def produce(value: str) -> None:
         producer.produce("orders", value)
-        assert producer.flush(120) == 0
+        assert producer.flush(60) == 0
 
     def read() -> list[bytes | None]:
         consumer = Consumer({**CLIENT, "group.id": "billing", "enable.auto.commit": False, "enable.partition.eof": True})
@@ -80,15 +81,22 @@ def test_a_compose_file_moves_by_two_lines(tmp_path: Path) -> None:
         return values
 
     build_kafka_image(tmp_path / "image")
+    shutil.copytree(CHECKOUT / "node/deploy", tmp_path / "source/node/deploy")
+    build = "docker build --build-arg USER_ID=1000 -f node/deploy/Dockerfile -t seedlog:1000 ."
+    assert build in GUIDE.read_text()
+    run("env", "-C", tmp_path / "source", *build.split())
     file.write_text(COMPOSE)
     try:
         compose("up", "--detach")
         producer = Producer({**CLIENT, "enable.idempotence": True})
         produce("on Kafka")
 
-        file.write_text(COMPOSE.replace("apache/kafka:4.4.0", "seedlog"))
+        file.write_text(COMPOSE.replace("apache/kafka:4.4.0", "seedlog:1000"))
         compose("up", "--detach")
-        wait("the rejection", lambda: "KAFKA_SEEDLOG_IMPORT_KAFKA" in compose("logs"))
+        wait("the missing setting", lambda: "KAFKA_SEEDLOG_IMPORT_KAFKA" in compose("logs"))
+        file.write_text(edited_as_in_the_guide(COMPOSE).replace("seedlog:1000", "seedlog"))
+        compose("up", "--detach")
+        wait("the wrong user", lambda: "run as user 1000" in compose("logs"))
 
         file.write_text(edited_as_in_the_guide(COMPOSE))
         compose("up", "--detach")
@@ -97,11 +105,11 @@ def test_a_compose_file_moves_by_two_lines(tmp_path: Path) -> None:
         assert "Kafka's files on broker 1 hold" in compose("exec", "-T", "kafka", "seedlog", "cluster", "status", "--check")
 
         compose("stop")
-        denied = attempt("docker", "compose", "--file", file, "run", "--rm", "-T", "kafka", "import", "--remove-kafka")
-        assert "run as user 1000" in denied.stderr, denied.stderr
-        compose("run", "--rm", "-T", "--user", "root", "kafka", "import", "--remove-kafka")
+        compose("run", "--rm", "-T", "kafka", "import", "--remove-kafka")
+        file.write_text(COMPOSE.replace("apache/kafka:4.4.0", 'seedlog\n    user: "1000"'))
         compose("up", "--detach")
         assert read() == [b"on Kafka", b"on Seedlog"]
         assert compose("exec", "-T", "kafka", "ls", "-A", "/var/lib/kafka/data") == "seedlog.imported\n"
     finally:
+        print(compose("logs"))
         compose("down", "--volumes")

@@ -1,7 +1,8 @@
 //! What each message says is stored.
 //!
 //! Produce responses, the fetches of a partition's followers and the proposals of uploads have no row. CommitDurable, MatchSound and
-//! RemoteLog compare them with the disks and the object store at each commit.
+//! RemoteLog compare them with the disks and the object store at each commit. Neither have the schema registry's commands, which
+//! travel inside ReadShareGroupState: MemoryReplay and the registry's own checkers cover their ids.
 
 mod coordinators;
 mod metadata;
