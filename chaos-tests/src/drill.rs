@@ -315,7 +315,7 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B241, &["NoPanic"]),
     single(Planted::B242, &["GroupCommits"]),
     single(Planted::B243, &["GroupLeftBehind"]),
-    cluster(Planted::B244, &["WriteAhead"]),
+    single(Planted::B244, &["WriteAhead"]),
     single(Planted::B245, &["WriteAhead"]),
     single(Planted::B246, &["WriteAhead"]),
     single(Planted::B247, &["MemoryReplay"]),

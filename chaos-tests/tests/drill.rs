@@ -142,7 +142,7 @@ drills! {
     fn b200_reused_schema_id_is_found: Single, Schemas, B200, 8;
     fn b221_producer_that_collides_with_a_mirrored_one_is_found: Single, Link, B221, 5;
     fn b226_link_that_rewinds_a_moved_group_is_found: Single, Link, B226, 25;
-    fn b244_broker_epoch_before_its_commit_is_found: Cluster, Plain, B244, 0;
+    fn b244_share_epoch_before_its_commit_is_found: Single, All, B244, 3;
     fn b245_assignment_before_its_commit_is_found: Single, Applications, B245, 0;
     fn b246_producer_epoch_before_its_commit_is_found: Single, All, B246, 1;
     fn b247_target_assignment_only_in_memory_is_found: Single, All, B247, 1;

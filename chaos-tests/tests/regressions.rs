@@ -150,3 +150,9 @@ fn promotion_does_not_depend_on_the_wall_clock() {
         drill::run(Family::Single, seed, None).assert_ok();
     }
 }
+
+/// A reader waits for a block while others of the same segment come and go.
+#[test]
+fn reader_keeps_its_index_when_another_has_finished_with_it() {
+    drill::run(Family::Cluster, 0x4f26, None).assert_ok();
+}

@@ -300,8 +300,13 @@ impl RemoteReader {
     }
 
     fn release(&mut self, now: Instant, index: &Index, entry: &BlockEntry) {
-        self.indexes.release(now, &index_key(index.name()));
         self.blocks.release(now, &block_key(index, entry));
+
+        // Another reader of the segment would get its block without the index. It would wait for that until the block has left again.
+        let is_of_index = |chunk: ObjectName| chunk.chunk(0) == index.name().chunk(0);
+        if !self.blocks.is_any_awaited(now, is_of_index) {
+            self.indexes.release(now, &index_key(index.name()));
+        }
     }
 
     /// A reader has skipped a lost segment, and needs room to learn about the next one.

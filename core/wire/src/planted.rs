@@ -210,7 +210,7 @@ planted! {
     B241 READ_AHEAD_EVICTS_READ_BLOCK "A remote read expects its block in the cache, although its own read-ahead may have evicted it.",
     B242 ONLY_SIMPLE_GROUPS_ARE_WATCHED "A promotion waits for a consumer that assigns its own partitions only if its group never had a member.",
     B243 PROMOTION_IGNORES_UNMATCHED_GROUPS "A promotion completes beside a group that uses its topics, if the link's pattern does not match that group.",
-    B244 BROKER_EPOCH_BEFORE_COMMIT "The controller tells a broker its epoch before the registration is committed.",
+    B244 SHARE_EPOCH_BEFORE_COMMIT "A share group member gets its epoch before the group's record is committed.",
     B245 ASSIGNMENT_BEFORE_COMMIT "The members of a classic group get their assignments before the group's record is committed.",
     B246 PRODUCER_EPOCH_BEFORE_COMMIT "A transactional producer gets its epoch before the coordinator's record is committed.",
     B247 TARGET_NOT_STORED "A consumer group's target assignment changes only in memory.",

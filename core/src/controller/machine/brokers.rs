@@ -13,10 +13,9 @@ use crate::{
             BrokerRegistrationResponseData, from_wire_uuid,
         },
         records::Record,
-        request::{ControllerOutput, ControllerReply, Ticket},
+        request::{ControllerReply, Ticket},
     },
     ids::NodeId,
-    planted::Planted,
     protocol::private::{BrokerHealth, Carrier, CurrentEpoch, ReplacedEpoch},
     time::Instant,
 };
@@ -81,12 +80,7 @@ impl Controller {
                 ..BrokerRegistrationResponseData::default()
             },
         };
-        let reply = ControllerReply::RegisterBroker(reply);
-        if self.planted.has(Planted::BROKER_EPOCH_BEFORE_COMMIT) {
-            (self.outputs).push_back(ControllerOutput::Reply(ticket, reply));
-        } else {
-            leading.park(ticket, reply);
-        }
+        leading.park(ticket, ControllerReply::RegisterBroker(reply));
         None
     }
 

@@ -93,6 +93,11 @@ impl<T: Clone> Entry<T> {
         }
     }
 
+    /// Returns whether a reader has had this downloaded or kept, and is still expected.
+    pub(super) fn is_awaited(&self, now: Instant) -> bool {
+        matches!(self.claim, Claim::Turn(_)) && self.need(now) >= Need::Held
+    }
+
     /// Returns `None` once a failed download should be tried again.
     pub(super) fn value(&self, now: Instant) -> Option<Result<T, Miss>> {
         match &self.state {

@@ -184,6 +184,17 @@ impl<T: Clone> Cache<T> {
         self.queued.contains_key(key)
     }
 
+    /// Returns whether a reader waits for a part of one of the `selected` objects, or has its turn with one.
+    pub(crate) fn is_any_awaited(
+        &self,
+        now: Instant,
+        selected: impl Fn(ObjectName) -> bool,
+    ) -> bool {
+        let awaited = self.entries.iter().filter(|it| it.1.is_awaited(now));
+        let mut keys = self.queued.keys().chain(awaited.map(|it| it.0));
+        keys.any(|key| selected(key.0))
+    }
+
     pub(crate) fn has_queued(&self) -> bool {
         !self.queue.is_empty()
     }

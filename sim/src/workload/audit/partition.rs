@@ -16,8 +16,9 @@ use crate::{
 };
 
 pub(super) const FETCH_VERSION: i16 = 12;
-/// A fetch is empty if the remote tier takes longer than its wait. A consumer then fetches again.
-const EMPTY_FETCHES_MAX: usize = 10;
+/// A fetch is empty if the remote tier takes longer than its wait. A consumer then fetches again. These outlast the 10 s for which a
+/// full cache keeps a block that its reader has left.
+const EMPTY_FETCHES_MAX: usize = 60;
 
 pub(super) struct Partition {
     pub(super) broker: Connection,

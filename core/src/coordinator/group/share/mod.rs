@@ -271,6 +271,7 @@ impl ShareGroup {
             );
         }
         renew_session(step, id);
+        step.effects.is_committed |= step.planted.has(Planted::SHARE_EPOCH_BEFORE_COMMIT);
         Ok(response)
     }
 
