@@ -84,6 +84,7 @@ mod request;
 #[doc(hidden)]
 pub mod security;
 mod share;
+mod size;
 // Unit tests compile a copy that counts its work.
 #[cfg(test)]
 #[doc(hidden)]

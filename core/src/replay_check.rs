@@ -14,9 +14,6 @@ use std::fmt::{Debug, Display};
 use bytes::Bytes;
 
 use crate::{
-    batch::BatchIter,
-    ids::Offset,
-    log::Log,
     sorted::SortedMap,
     storage::{DirEntry, FileId, FileOp, FilePath, OpResult, StorageFault},
 };
@@ -113,30 +110,6 @@ impl<'call, 'disk> Files<'call, 'disk> {
             Ok(OpResult::Data(bytes)) => Some(bytes),
             _ => None,
         }
-    }
-
-    /// Returns the batches of a log that end at or after `from`; `None` while its segments are being written or replaced.
-    pub(crate) fn batches(&mut self, log: &Log, from: Offset) -> Option<Vec<Bytes>> {
-        let listing = self.list(log.dir())?;
-        let is_swapping = listing.iter().any(|entry| entry.name.ends_with(".swap"));
-        if is_swapping || !log.is_appendable() || log.written_end() != log.end() {
-            return None;
-        }
-
-        let mut batches = Vec::new();
-        for (base, size) in log.segments_from(from).filter(|(_, size)| *size > 0) {
-            let content = self.read(log.dir().join(&format!("{base:020}.log")))?;
-            if content.len() as u64 != size {
-                return None;
-            }
-            for batch in BatchIter::new(&content, 0) {
-                let batch = batch.ok()?;
-                if batch.header().last_offset()? >= from {
-                    batches.push(content.slice_ref(batch.bytes()));
-                }
-            }
-        }
-        Some(batches)
     }
 }
 

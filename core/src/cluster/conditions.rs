@@ -4,8 +4,8 @@ use crate::{
     config::{StaticConfig, broker_keys},
     event::Event,
     ids::NodeId,
-    import::size,
     protocol::health::{Condition, ConditionKind},
+    size::size,
     sorted::SortedMap,
 };
 

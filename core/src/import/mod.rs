@@ -27,9 +27,10 @@ use self::{
 };
 pub use self::{
     disk::{Change, Disk},
-    findings::{ImportError, size},
+    findings::ImportError,
     kafka_files::{KafkaFiles, is_kafka_directory},
 };
+pub use crate::size::size;
 use crate::{
     config::{ConfigSource, OverrideMap, StaticConfig, parse_properties, topic_keys},
     controller::{decide::SHARE_STATE_TOPIC, image::MetadataImage},

@@ -8,6 +8,7 @@ use std::{
     process::Command,
 };
 
+use seedlog_core::protocol::messages::InitProducerIdRequestData;
 use seedlog_test_support::{
     broker::Site,
     paths::{self, temp_dir},
@@ -86,10 +87,14 @@ fn first_start_serves_kafkas_data_and_leaves_its_files_alone() {
     assert_eq!(payments, "committed\ncommitted\n");
     assert!(run("user list").contains("app"));
 
+    // Kafka had handed out its first block of ids.
+    let request = InitProducerIdRequestData::default().with_transactional_id(None);
+    let mut client = Connection::to(broker.address());
+    assert!(client.call(1, &request).unwrap().producer_id >= 1_000);
+
     // Appends and deletions reach a segment that has Kafka's inode.
     let shared = site.log_dir().join("large-0/00000000000000000000.log");
     assert_eq!(shared.metadata().unwrap().nlink(), 2);
-    let mut client = Connection::to(broker.address());
     assert_eq!(client.append("large", b"new").unwrap(), 30);
     assert_eq!(client.values("large").len(), 31);
     broker.kill();

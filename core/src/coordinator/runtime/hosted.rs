@@ -171,7 +171,7 @@ impl<S: Shard> Hosted<S> {
         if writer.end() != log.end() || !self.effects.records.is_empty() {
             return None;
         }
-        let batches = files.batches(log, log.start())?.concat();
+        let batches = log.stored_batches(files, log.start())?.concat();
 
         let mut loaded = S::new(env.cluster().layers(), [0; 32], PlantedSet::NONE);
         if let Err(error) = Loader::new(log.start()).replay_batches(&mut loaded, &batches) {

@@ -8,6 +8,8 @@
 //! | Aborted transactions below the log start | They go with their segment |
 //! | The start of an aborted transaction, or all of it | Compaction removes its batches before its marker |
 
+use bytes::Bytes;
+
 use super::{
     aborted::AbortedIndex,
     is_tracked, segment_of, snapshot,
@@ -16,7 +18,7 @@ use super::{
     undeleted,
 };
 use crate::{
-    batch::{BatchHeader, HEADER_SIZE, Marker},
+    batch::{BatchHeader, BatchIter, HEADER_SIZE, Marker},
     ids::Offset,
     log::{Log, segment::parse_name},
     planted::PlantedSet,
@@ -74,6 +76,34 @@ impl Log {
         Some(difference.map_or(Ok(()), Err))
     }
 
+    /// Returns the batches that end at or after `from`; `None` while the segments are being written or replaced.
+    pub(crate) fn stored_batches(
+        &self,
+        files: &mut Files<'_, '_>,
+        from: Offset,
+    ) -> Option<Vec<Bytes>> {
+        let listing = files.list(self.dir())?;
+        let is_swapping = listing.iter().any(|entry| entry.name.ends_with(".swap"));
+        if is_swapping || !self.is_appendable() || self.written_end() != self.end() {
+            return None;
+        }
+
+        let mut batches = Vec::new();
+        for (base, size) in self.segments_from(from).filter(|(_, size)| *size > 0) {
+            let content = files.read(self.dir().join(&format!("{base:020}.log")))?;
+            if content.len() as u64 != size {
+                return None;
+            }
+            for batch in BatchIter::new(&content, 0) {
+                let batch = batch.ok()?;
+                if batch.header().last_offset()? >= from {
+                    batches.push(content.slice_ref(batch.bytes()));
+                }
+            }
+        }
+        Some(batches)
+    }
+
     fn load_producers(&self, files: &mut Files<'_, '_>) -> Option<Replayed> {
         let first_batch = self.producer_state().store.first_offset()?;
         let first_segment = self.segments().first()?.base;
@@ -98,7 +128,7 @@ impl Log {
 
         let from = latest.unwrap_or_else(|| first_segment.max(first_batch));
         let mut batches = SortedSet::new();
-        for batch in files.batches(self, from)? {
+        for batch in self.stored_batches(files, from)? {
             let header = BatchHeader::read(&batch).ok()?;
             if !is_tracked(header) {
                 continue;

@@ -57,7 +57,9 @@ def build_kafka_image(context: Path) -> None:
 
 def edited_as_in_the_guide(compose: str) -> str:
     page = GUIDE.read_text()
-    (removed,), (image, variable) = (re.findall(rf"(?m)^{sign}( +\S.*)$", page.split("```diff")[1].split("```")[0]) for sign in ("-", r"\+"))
+    (removed,), (image, variable) = (
+        re.findall(rf"(?m)^{sign}( +\S.*)$", page.split("```diff")[1].split("```")[0]) for sign in ("-", r"\+")
+    )
     return compose.replace(removed, image).replace("environment:\n", f"environment:\n{variable}\n")
 
 

@@ -2,7 +2,10 @@
 
 use seedlog_core::{
     ids::Uuid,
-    protocol::{HasTopicId, KafkaString, KafkaUuid, messages as m},
+    protocol::{
+        HasTopicId, KafkaString, KafkaUuid, messages as m,
+        private::{Carrier as _, linking::SyncStamp},
+    },
 };
 
 use super::{Claim, Claims, Wanted, is_success};
@@ -159,8 +162,8 @@ pub(super) fn committed_offsets(
     response: &m::OffsetCommitResponseData,
     claims: &mut Claims,
 ) {
-    // A cluster link's copy has a private field, and yields to a later copy without an error.
-    if !is_success(response) || !request._unknown_tagged_fields.is_empty() {
+    // A cluster link's copy yields to a later copy without an error.
+    if !is_success(response) || request.has_payload::<SyncStamp>() {
         return;
     }
     for topic in &request.topics {
