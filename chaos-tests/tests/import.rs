@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, fs, path::Path, process::Command, sync::LazyLoc
 
 use bytes::Bytes;
 use seedlog_core::{
-    batch::{BatchBuilder, BatchHeader, BatchIter, Compression, NewRecord},
+    batch::{BatchBuilder, BatchHeader, BatchIter, Compression, HEADER_SIZE, Marker, NewRecord},
     config::StaticConfig,
     ids::NodeId,
     import::{self, Change, DATA_DIR, Import, ImportError, KafkaFiles, Target},
@@ -439,6 +439,37 @@ fn what_cannot_be_carried_over_is_named_before_any_write() {
 
     let error = rejection(|files| files.retain(|name, _| !name.starts_with("orders-0")));
     assert!(error.contains("orders-0 is missing"), "{error}");
+}
+
+#[test]
+fn marker_that_kafka_skipped_is_added_with_the_outcome_of_its_own_transaction() {
+    // The producer commits at offset 1, aborts at 3 and commits at 5. Each transaction has three state records, after one initial.
+    for (batches, states, expected) in [
+        (5, 10, Some((3, true))),
+        (5, 11, Some((3, true))),
+        (3, 7, Some((2, false))),
+        (3, 6, None),
+        (3, 11, None),
+        (6, 11, None),
+        (7, 11, None),
+    ] {
+        let mut kafka = KAFKA.clone();
+        for (dir, count) in [("payments-0", batches), ("__transaction_state-1", states)] {
+            let name = segments(&kafka, dir).remove(0);
+            let kept = BatchIter::new(&KAFKA[&name], 0).take(count);
+            let kept = kept.flat_map(|it| it.unwrap().bytes().to_vec()).collect();
+            kafka.insert(name, kept);
+        }
+
+        let files = imported(&kafka);
+        let name = segments(&files, &format!("{DATA_DIR}/payments-0")).remove(0);
+        let added = BatchIter::new(&files[&name], 0).nth(batches).map(|batch| {
+            let batch = batch.unwrap();
+            let marker = Marker::read(batch.header(), &batch.bytes()[HEADER_SIZE..]).unwrap();
+            (marker.producer_epoch, marker.is_commit)
+        });
+        assert_eq!(added, expected, "{batches} batches, {states} states");
+    }
 }
 
 #[test]

@@ -24,7 +24,9 @@ pub(crate) use self::{
     service::{CoordinatorRequest, GroupCoordinator},
     shard::{BrokerCall, BrokerCaller, CallId, CoordinatorKind, CorruptRecord},
     share::{ShareCoordinator, StateOutcome, share_state_error},
-    txn::{PartitionErrors, TransactionCoordinator, Verification, transaction_error},
+    txn::{
+        PartitionErrors, TransactionCoordinator, Verification, completed_marker, transaction_error,
+    },
 };
 pub use self::{
     group::GroupSummary,

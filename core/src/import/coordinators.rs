@@ -1,6 +1,6 @@
 //! Verifies that Seedlog's coordinators can load the records of Kafka's internal topics.
 
-use super::ImportError;
+use super::{ImportError, transactions::Outcomes};
 use crate::{
     batch::{BatchHeader, Records},
     controller::decide::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC},
@@ -14,11 +14,15 @@ const STREAMS_GROUP: i16 = 17;
 const SHARE_SNAPSHOT: i16 = 0;
 const SHARE_UPDATE: i16 = 1;
 
-/// The groups that Seedlog cannot take over, by the key of the record that shows them.
+/// What the records of the internal topics mean for the import.
 #[derive(Debug, Default)]
-pub(super) struct ForeignGroups(SortedMap<Vec<u8>, String>);
+pub(super) struct Coordinators {
+    /// The groups that Seedlog cannot take over, by the key of the record that shows them.
+    foreign_groups: SortedMap<Vec<u8>, String>,
+    outcomes: Outcomes,
+}
 
-impl ForeignGroups {
+impl Coordinators {
     /// Checks a batch of any topic, from the file at `path`.
     pub(super) fn check(
         &mut self,
@@ -43,6 +47,9 @@ impl ForeignGroups {
             let record = record.map_err(|_| unknown(first))?;
             self.check_record(topic, record.key.unwrap_or_default(), record.value)
                 .ok_or_else(|| unknown(record.offset))?;
+            if topic == TRANSACTIONS_TOPIC {
+                self.outcomes.on_record(header, &record);
+            }
         }
         Ok(())
     }
@@ -65,13 +72,17 @@ impl ForeignGroups {
         };
 
         match value {
-            Some(_) => self.0.insert(key.to_vec(), problem),
-            None => self.0.remove(key),
+            Some(_) => self.foreign_groups.insert(key.to_vec(), problem),
+            None => self.foreign_groups.remove(key),
         };
         Some(())
     }
 
+    pub(super) const fn outcomes(&self) -> &Outcomes {
+        &self.outcomes
+    }
+
     pub(super) fn problems(self) -> impl Iterator<Item = String> {
-        self.0.into_values()
+        self.foreign_groups.into_values()
     }
 }

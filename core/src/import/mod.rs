@@ -13,13 +13,14 @@ mod kafka_files;
 mod metadata;
 mod partition;
 mod segments;
+mod transactions;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use self::{
-    coordinators::ForeignGroups,
+    coordinators::Coordinators,
     disk::{Listing, Output, perform},
     findings::{Findings, Progress},
     metadata::Metadata,
@@ -304,7 +305,8 @@ fn survey_partitions(
     let (starts, recovery_points) = (offsets(files::LOG_START)?, offsets(files::RECOVERY_POINT)?);
     let is_clean = root.has(files::CLEAN_SHUTDOWN);
 
-    let (mut partitions, mut groups) = (Vec::new(), ForeignGroups::default());
+    let mut partitions = Vec::new();
+    let mut coordinators = Coordinators::default();
     for (topic_id, topic) in &metadata.state.topics {
         for (index, kafka) in &topic.partitions {
             let name = TopicPartition::new(&topic.name, *index);
@@ -332,7 +334,7 @@ fn survey_partitions(
                 },
                 name,
             };
-            match Partition::survey(disk, known, &mut groups, progress, findings) {
+            match Partition::survey(disk, known, &mut coordinators, progress, findings) {
                 // It has no live state, and Seedlog creates its own.
                 Ok(_) if topic.name == SHARE_STATE_TOPIC => {}
                 Ok(partition) => partitions.push(partition),
@@ -341,7 +343,11 @@ fn survey_partitions(
             }
         }
     }
-    groups
+
+    for partition in &mut partitions {
+        partition.add_missing_markers(coordinators.outcomes(), findings);
+    }
+    coordinators
         .problems()
         .for_each(|problem| findings.reject(problem));
     Ok(partitions)

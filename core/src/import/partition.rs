@@ -2,12 +2,13 @@
 
 use super::{
     Findings, ImportError, Progress,
-    coordinators::ForeignGroups,
+    coordinators::Coordinators,
     disk::{Disk, Listing, Output},
     segments::{self, Segment},
+    transactions::{OpenTransactions, Outcomes},
 };
 use crate::{
-    batch::{BatchHeader, HEADER_SIZE},
+    batch::{BatchHeader, HEADER_SIZE, Marker},
     ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
         EPOCH_FILE,
@@ -57,6 +58,9 @@ pub(super) struct Partition {
     last_epoch: Option<Epoch>,
     /// The largest timestamp of the first segment, which retention deletes first.
     oldest_ms: Option<i64>,
+    open: OpenTransactions,
+    /// The import appends these after `end`.
+    markers: Vec<Marker>,
 }
 
 impl Partition {
@@ -64,7 +68,7 @@ impl Partition {
     pub(super) fn survey(
         disk: &mut dyn Disk,
         known: Known,
-        groups: &mut ForeignGroups,
+        coordinators: &mut Coordinators,
         progress: &mut Progress,
         findings: &mut Findings,
     ) -> Result<Self, ImportError> {
@@ -86,7 +90,7 @@ impl Partition {
         let mut partition = Self::empty(known, base);
         partition.known.log_start = partition.known.log_start.max(base);
         for (index, segment) in segments.iter().enumerate() {
-            let valid = partition.add(disk, segment, groups)?;
+            let valid = partition.add(disk, segment, coordinators)?;
             progress.advance(disk, segment.len);
             if valid < segment.len {
                 let later: u64 = segments[index..].iter().map(|it| it.len).sum();
@@ -110,7 +114,7 @@ impl Partition {
         Ok(partition)
     }
 
-    const fn empty(known: Known, offset: Offset) -> Self {
+    fn empty(known: Known, offset: Offset) -> Self {
         Self {
             known,
             parts: Vec::new(),
@@ -120,6 +124,8 @@ impl Partition {
             has_pending_gap: false,
             last_epoch: None,
             oldest_ms: None,
+            open: OpenTransactions::default(),
+            markers: Vec::new(),
         }
     }
 
@@ -128,7 +134,7 @@ impl Partition {
         &mut self,
         disk: &mut dyn Disk,
         segment: &Segment,
-        groups: &mut ForeignGroups,
+        coordinators: &mut Coordinators,
     ) -> Result<u64, ImportError> {
         let corrupt = |what: String| {
             ImportError::new(format!(
@@ -158,7 +164,8 @@ impl Partition {
             }
             self.gaps += u64::from(header.base_offset() > self.end);
             (self.last_epoch, self.end) = (epoch, header.next_offset().unwrap_or(self.end));
-            groups.check(self.known.name.topic.as_str(), &segment.path, header, batch)
+            self.open.on_batch(header);
+            coordinators.check(self.known.name.topic.as_str(), &segment.path, header, batch)
         })?;
         // An empty segment moves the end too. The next batch then follows a gap.
         self.gaps += u64::from(self.end < valid.end);
@@ -185,12 +192,27 @@ impl Partition {
         Ok(valid.len)
     }
 
+    pub(super) fn add_missing_markers(&mut self, outcomes: &Outcomes, findings: &mut Findings) {
+        self.markers = outcomes.missing(&self.open);
+        for marker in &self.markers {
+            let outcome = if marker.is_commit {
+                "committed"
+            } else {
+                "aborted"
+            };
+            findings.note(format!(
+                "Kafka {outcome} a transaction of producer {} without a marker in {}, so the import adds one",
+                marker.producer_id, self.known.name
+            ));
+        }
+    }
+
     pub(super) const fn known(&self) -> &Known {
         &self.known
     }
 
     pub(super) const fn end(&self) -> Offset {
-        self.end
+        self.end + self.markers.len() as Offset
     }
 
     /// Returns an epoch that is not below any record's.
@@ -258,6 +280,12 @@ impl Partition {
 
         // Compaction may have removed the last records, whose offsets must not be used again.
         writer.fill(disk, self.end, self.leader_epoch())?;
+        for marker in &self.markers {
+            let mut batch = marker.to_batch(now_ms);
+            let fits = batch.assign(writer.log.end(), self.leader_epoch());
+            assert!(fits, "no log reaches the largest offset");
+            writer.append(disk, batch.header(), &batch.to_bytes())?;
+        }
         writer.finish_segment(disk)?;
         let mut files = writer.log.finish(self.known.log_start, self.known.topic_id);
         files.extend((self.base == self.end).then(|| (segment_name(self.end), Vec::new())));

@@ -24,7 +24,10 @@ mod tests;
 use std::collections::VecDeque;
 
 pub(super) use self::records::inspect;
-pub(crate) use self::{calls::PartitionErrors, requests::error_response as transaction_error};
+pub(crate) use self::{
+    calls::PartitionErrors, records::completed_marker,
+    requests::error_response as transaction_error,
+};
 use self::{
     calls::{Calls, Item, Outcome},
     sender::{MarkerSender, Owner},
