@@ -252,7 +252,8 @@ mod tests {
         for family in [Family::Single, Family::Cluster] {
             for seed in 0..10 {
                 for draw in [Family::scenario, Family::plain_scenario] {
-                    let scenario = draw(family, seed, PlantedSet::NONE);
+                    // Stale twins are a check, so a capsule of any age has them.
+                    let scenario = draw(family, seed, PlantedSet::NONE).stale_twins();
                     let text = format!(
                         "# seed: {seed}\n# swarm: {}\n{}",
                         family.name(),

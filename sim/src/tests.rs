@@ -132,6 +132,9 @@ mod planted {
     #[test]
     fn early_response_is_found_by_commit_durable() {
         let scenario = losing_power(5).planted(PlantedSet::only(Planted::B33));
+        assert_found_by("WriteAhead", &scenario, &flawed(Flaw::HidesQuorum));
+
+        let scenario = scenario.without_check(Some("WriteAhead"));
         let report = assert_found_by("CommitDurable", &scenario, &flawed(Flaw::HidesQuorum));
         assert!(report.to_string().contains("broker 1 d-"), "{report}");
         assert!(report.to_string().contains("SEEDLOG_SEED=0x"), "{report}");
