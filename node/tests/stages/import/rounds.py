@@ -72,7 +72,9 @@ def compare(kafka: list[str], seedlog: list[str], number: int) -> None:
     """Requires equal dumps, except where Kafka's restart has contradicted its own files. Seedlog must be right there."""
     hanging = [line.split()[1] for line in kafka if line.startswith("hanging ")]
     own = tuple(f"hanging {name}-{number}" for name in ("writer", "counter"))
-    assert not [line for line in seedlog if line.startswith(own) or "retention.bytes" in line]
+    # What Kafka got wrong at an earlier restart is in its files by now.
+    wrong = [line for line in seedlog if line.startswith(own) or (f"again-{number}" in line and "retention.bytes" in line)]
+    assert not wrong, wrong
 
     # Kafka can complete a prepared transaction without its markers. It can also give a new topic the configs of a deleted one.
     topics = {"writer": "ledger|table", "counter": "counts|counter"}
