@@ -156,3 +156,9 @@ fn promotion_does_not_depend_on_the_wall_clock() {
 fn reader_keeps_its_index_when_another_has_finished_with_it() {
     drill::run(Family::Cluster, 0x4f26, None).assert_ok();
 }
+
+/// A broker responds to a share acknowledgement just after it has taken over the coordinator that committed it.
+#[test]
+fn write_ahead_counts_what_the_previous_leader_committed() {
+    drill::run(Family::Cluster, 0x7647, None).assert_ok();
+}

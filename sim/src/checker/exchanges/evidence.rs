@@ -139,25 +139,27 @@ impl Evidence<'_> {
             return true;
         }
 
+        let was_committed = |batch: &StoredBatch| {
+            let committed = place.and_then(|place| self.model.committed_at(place, batch.base));
+            committed.is_some_and(|it| it.epoch == batch.leader_epoch)
+        };
         if let Some(led) = self.led(&directory) {
-            let is_committed = |batch: &StoredBatch| batch.last < led.high_watermark;
+            // The model lags by the sender's step, and a new leader's high watermark lags behind its predecessor's.
+            let is_committed =
+                |batch: &StoredBatch| batch.last < led.high_watermark || was_committed(batch);
             let search =
                 |wanted| search(self.disk(), &directory, wanted, self.arrived, &is_committed);
             return any_of.iter().any(search);
         }
 
         // Another node has the coordinator. Only the model knows what that has committed.
-        let Some(place) = place.filter(|place| self.model.promise(*place).copies > 1) else {
+        if place.is_none_or(|place| self.model.promise(place).copies <= 1) {
             return true;
-        };
-        let is_committed = |batch: &StoredBatch| {
-            let committed = self.model.committed_at(place, batch.base);
-            committed.is_some_and(|it| it.epoch == batch.leader_epoch)
-        };
+        }
         let has = |disk: &&Disk| {
             any_of
                 .iter()
-                .any(|wanted| search(disk, &directory, wanted, 0, &is_committed))
+                .any(|wanted| search(disk, &directory, wanted, 0, &was_committed))
         };
         self.disks.iter().any(has)
     }
