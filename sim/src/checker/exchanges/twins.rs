@@ -163,6 +163,13 @@ fn before_any_assignment(generation: &mut i32, instance_id: Option<&KafkaString>
     (*generation > 0 && instance_id.is_none()).then(|| *generation = 0)
 }
 
+/// A session's epoch is used once, so a plain copy is stale. But a member may have opened another session while its response
+/// waited, and that one may be at any low epoch.
+fn outside_share_session(epoch: &mut i32, is_immediate: bool) -> Option<()> {
+    let stale = if is_immediate { *epoch } else { i32::MAX };
+    (*epoch > 0).then(|| *epoch = stale)
+}
+
 /// Lowers the epoch at a path of lists in a request.
 macro_rules! lower_each {
     ($value:ident.$field:ident) => {
@@ -294,15 +301,16 @@ pub(super) const ROWS: &[Row<Twins>] = &[
             }
         }
     ),
-    // A session's epoch is used once, so a plain copy is stale.
     row!(ShareFetch, |request, response, twins: &mut Twins| {
+        let is_immediate = twins.is_immediate;
         twins.add((request, response), SESSION_EPOCH, |twin| {
-            (twin.share_session_epoch > 0).then_some(())
+            outside_share_session(&mut twin.share_session_epoch, is_immediate)
         });
     }),
     row!(ShareAcknowledge, |request, response, twins: &mut Twins| {
+        let is_immediate = twins.is_immediate;
         twins.add((request, response), SESSION_EPOCH, |twin| {
-            (twin.share_session_epoch > 0).then_some(())
+            outside_share_session(&mut twin.share_session_epoch, is_immediate)
         });
     }),
     row!(
