@@ -162,3 +162,9 @@ fn reader_keeps_its_index_when_another_has_finished_with_it() {
 fn write_ahead_counts_what_the_previous_leader_committed() {
     drill::run(Family::Cluster, 0x7647, None).assert_ok();
 }
+
+/// A bit flips in the leader epoch of a committed batch that was never fsynced, and its broker restarts twice.
+#[test]
+fn follower_with_a_corrupt_leader_epoch_rejoins_the_isr() {
+    drill::run(Family::Cluster, 0x76d3, None).assert_ok();
+}

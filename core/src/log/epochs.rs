@@ -38,6 +38,8 @@ pub(super) struct Epochs {
     is_file_missing: bool,
     /// The epoch with which an emptied log opened.
     kept: Option<Epoch>,
+    /// The lowest offset whose batch had another epoch than the file gave it, when the log was recovered.
+    first_disputed: Option<Offset>,
     /// A log start offset that takes effect once the file has it. Below feature level 5, recovery needs this second witness.
     pending_start: Option<(Offset, StartReason)>,
 }
@@ -102,6 +104,15 @@ impl Epochs {
         if is_trimmed || !is_current {
             self.on_changed(env, log.end);
         }
+    }
+
+    /// Compares the recovered cache with the file, among the `unflushed` offsets. There, either may be wrong: the file may be stale,
+    /// and no CRC covers a batch's epoch.
+    pub(super) fn note_dispute(&mut self, file: Option<&EpochCache>, unflushed: Range<Offset>) {
+        let difference = file.and_then(|it| self.cache.first_difference(it.entries()));
+        self.first_disputed = difference
+            .map(|offset| offset.max(unflushed.start))
+            .filter(|offset| unflushed.contains(offset));
     }
 
     /// Starts `epoch` at the log end.
@@ -339,6 +350,11 @@ impl Log {
     pub(crate) fn has_begun_no_epoch(&self) -> bool {
         let epochs = self.epochs();
         epochs.latest().is_none() || epochs.latest() == epochs.kept
+    }
+
+    /// Returns the end of the batches whose epochs recovery had no reason to doubt.
+    pub(crate) fn undisputed_end(&self) -> Offset {
+        self.epochs().first_disputed.unwrap_or_else(|| self.end())
     }
 
     pub(crate) fn epoch_entries(&self) -> &[(Epoch, Offset)] {

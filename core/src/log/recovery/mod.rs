@@ -392,6 +392,8 @@ impl Recovery {
         let kept_max = self.leader_epoch;
         w.epochs
             .finish_recovery(&mut w.env, start..end, checkpointed, kept_max);
+        let unflushed = self.flushed.max(start)..end;
+        w.epochs.note_dispute(self.check.epochs.as_ref(), unflushed);
         if let Some(last) = w.segments.len().checked_sub(1) {
             for at in self.first..last {
                 w.segments.at_mut(at).seal(&mut w.env);

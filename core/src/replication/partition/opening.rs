@@ -74,10 +74,14 @@ impl Partition {
         {
             self.flush.skip_fsync();
         }
-        // Records below the checkpointed high watermark are still committed, if the log has them.
+
+        // Records below the checkpointed high watermark are still committed, if the log has them. A batch with a corrupt epoch
+        // diverges from every leader, so it must not count: its truncation would be rejected forever.
         let checkpointed = self.checkpoints.high_watermark();
+        let undisputed_end = self.log.undisputed_end();
         self.high_watermark = checkpointed
             .min(self.log.written_end())
+            .min(undisputed_end)
             .max(self.log.start());
         if checkpointed > self.log.end() {
             self.guard.on_opened_short(self.high_watermark);
@@ -90,7 +94,7 @@ impl Partition {
         {
             effects.actions.push(PartitionAction::KeepLogStart);
         }
-        self.lower_watermark(effects);
+        self.lower_watermark_to(undisputed_end, effects);
         self.take_role(log, effects);
     }
 

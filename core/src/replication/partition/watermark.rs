@@ -29,9 +29,14 @@ impl Partition {
 
     /// Requests a rewrite of the checkpoint if it may exceed the log end.
     pub(super) fn lower_watermark(&mut self, effects: &mut Effects) {
+        self.lower_watermark_to(self.log.end(), effects);
+    }
+
+    /// Requests a rewrite of the checkpoint if it may exceed `end`.
+    pub(super) fn lower_watermark_to(&mut self, end: Offset, effects: &mut Effects) {
         // The high watermark also rises with the log start.
         self.checkpoints.raise_high_watermark(self.high_watermark);
-        if self.checkpoints.check_log_end(self.log.end()) {
+        if self.checkpoints.check_log_end(end) {
             effects.actions.push(PartitionAction::KeepHighWatermark);
         }
     }

@@ -256,6 +256,21 @@ fn log_that_opens_below_its_checkpointed_high_watermark_gives_up_its_tail_until_
 }
 
 #[test]
+fn batch_whose_epoch_differs_from_the_checkpoint_does_not_count_as_committed() {
+    let mut disk = Follower::new(0).disk;
+    let segment = disk.paths().into_iter().find(|it| it.ends_with(".log"));
+    // The last byte of the last batch's leader epoch. The four batches have one size.
+    disk.tamper(&segment.unwrap(), |bytes| {
+        let last = bytes.len() / 4 * 3;
+        bytes[last + 15] = 4;
+    });
+
+    let mut follower = Follower::opened(disk, 4).after(elections(None, -1));
+    assert_eq!(follower.partition().high_watermark_mark(), 3);
+    assert_eq!(follower.diverge(3, 9), Reaction::TruncatesTo(3));
+}
+
+#[test]
 fn committed_records_go_only_after_a_later_unclean_election_and_a_backup() {
     let mut follower = Follower::new(4).after(elections(None, 3));
     assert_eq!(follower.diverge(1, 2), Reaction::Rejects);
