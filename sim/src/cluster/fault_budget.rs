@@ -55,6 +55,30 @@ impl Cluster {
         })
     }
 
+    /// Whether, in a strict run, a power loss would leave unflushed records only on a replica that a reassignment has removed. That
+    /// is beyond the budget, and the replica's broker deletes it before the loss can show in the metadata.
+    pub(super) fn is_last_assigned_holder(&self, node: usize) -> bool {
+        let model = self.checkers.ghost();
+        let end = |host: usize, place: Place, only_durable: bool| {
+            let (directory, start) = (model.places().folder(place), model.local_start(place));
+            intact_end(self.disk(host), &directory, start, only_durable)
+        };
+        let depends_on_removed = |place: Place| {
+            let Some(state) = model.committed_state(place) else {
+                return false;
+            };
+            let (assigned, removed): (Vec<usize>, Vec<usize>) = (0..self.hosts.len())
+                .partition(|it| state.replicas.contains(&self.hosts[*it].seat.id));
+            let surviving = assigned.iter().map(|it| end(*it, place, *it == node)).max();
+            let is_ahead = |it: &usize| {
+                let end = end(*it, place, false).min(model.committed_end(place));
+                self.hosts[*it].is_running() && Some(end) > surviving
+            };
+            assigned.contains(&node) && removed.iter().any(is_ahead)
+        };
+        model.is_strict() && model.places().all().any(depends_on_removed)
+    }
+
     /// Corruption may stay unnoticed, so no later request may leave its replica as the only one in sync.
     pub(super) fn may_corrupt(&self, node: usize) -> bool {
         let may_leave_one = self.plan.faults.iter().any(|it| match &it.planned.what {

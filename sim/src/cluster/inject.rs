@@ -156,6 +156,7 @@ impl Cluster {
         match fault {
             Fault::Aimed { at, fault } => self.inject_at(*at, fault),
             Fault::Crash { node, down_ms } => self.crash(*node, millis(*down_ms)),
+            Fault::PowerLoss { node, .. } if self.is_last_assigned_holder(*node) => Effect::None,
             Fault::PowerLoss {
                 node,
                 down_ms,
