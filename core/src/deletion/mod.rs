@@ -1,4 +1,4 @@
-//! Decides what may be deleted, from facts that the cluster agrees on. Logs, coordinators and tiered storage only carry it out.
+//! The facts and bounds of a deletion, which the cluster agrees on. Logs, coordinators and tiered storage pick what to delete within them.
 //!
 //! | question | decided by | evidence |
 //! | --- | --- | --- |
