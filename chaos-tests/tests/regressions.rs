@@ -168,3 +168,9 @@ fn write_ahead_counts_what_the_previous_leader_committed() {
 fn follower_with_a_corrupt_leader_epoch_rejoins_the_isr() {
     drill::run(Family::Cluster, 0x76d3, None).assert_ok();
 }
+
+/// An acknowledgement waits behind another response until after an unclean election has dropped its records.
+#[test]
+fn late_acknowledgement_counts_in_the_epoch_that_committed_it() {
+    drill::run(Family::Cluster, 0xc518, None).assert_ok();
+}

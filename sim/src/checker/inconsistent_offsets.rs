@@ -27,8 +27,8 @@ struct Binding {
 /// The evidence that binds an offset to a value.
 #[derive(Clone, Copy, Debug)]
 enum Evidence {
-    /// An `acks=all` acknowledgement.
-    All,
+    /// An `acks=all` acknowledgement from the leader of this epoch. It may leave the broker after the next election.
+    All(Option<Epoch>),
     /// An `acks=1` acknowledgement from the leader of this epoch.
     Leader(Option<Epoch>),
     /// A fetched record.
@@ -38,7 +38,7 @@ enum Evidence {
 impl Binding {
     fn may_go(&self, model: &ReferenceModel, (place, offset): (Place, i64)) -> bool {
         let excuse = match self.evidence {
-            Evidence::All => model.excuse(place, offset, self.since),
+            Evidence::All(epoch) => model.excuse_in_epoch(place, offset, self.since, epoch),
             Evidence::Leader(epoch) => model.excuse_of_leader(place, offset, self.since, epoch),
             Evidence::Record(record) => model.excuse_of_record(place, &record, self.since),
         };
@@ -166,7 +166,7 @@ impl Checker for InconsistentOffsets {
                     let evidence = if is_leaders {
                         Evidence::Leader(write.acked_in)
                     } else {
-                        Evidence::All
+                        Evidence::All(write.acked_in)
                     };
                     for (offset, value) in (acked.base..).zip(write.values.iter()) {
                         let now = Binding {

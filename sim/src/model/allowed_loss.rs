@@ -50,9 +50,20 @@ impl ReferenceModel {
     /// Returns why the record at an offset may be missing though it was acknowledged at `acked`.
     #[must_use]
     pub fn excuse(&self, place: Place, offset: i64, acked: SimTime) -> Option<AllowedLoss> {
+        self.excuse_in_epoch(place, offset, acked, None)
+    }
+
+    /// Like [`Self::excuse`], with the leader epoch of the acknowledgement if that is known.
+    pub(crate) fn excuse_in_epoch(
+        &self,
+        place: Place,
+        offset: i64,
+        acked: SimTime,
+        epoch: Option<Epoch>,
+    ) -> Option<AllowedLoss> {
         let ack = AckDetails {
             at: acked,
-            epoch: None,
+            epoch,
             on_disks: false,
         };
         self.excuse_in(place, offset, ack)
@@ -66,12 +77,7 @@ impl ReferenceModel {
         record: &SeenRecord,
         read: SimTime,
     ) -> Option<AllowedLoss> {
-        let ack = AckDetails {
-            at: read,
-            epoch: Some(Epoch(record.leader_epoch)),
-            on_disks: false,
-        };
-        self.excuse_in(place, record.offset, ack)
+        self.excuse_in_epoch(place, record.offset, read, Some(Epoch(record.leader_epoch)))
     }
 
     /// Like [`Self::excuse`], with the details of the acknowledgement.
