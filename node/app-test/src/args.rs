@@ -8,10 +8,10 @@ use seedlog_server::faults::http::loopback_address;
 
 use super::{
     Options,
-    table::{Entry, Selector},
+    table::{Entry, Incident, Selector},
     template::Text,
 };
-use crate::table;
+use crate::{backlog, table};
 
 // The groups of --help. They appear in the order of their first options.
 const FIRST: &str = "A first run";
@@ -103,6 +103,9 @@ pub(crate) struct Faults {
     /// How long a +long fault waits for the application to react [default: 32, with --quick 12]
     #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u64).range(1..=3600), help_heading = FAULTS)]
     patience: Option<u64>,
+    /// The size of the long backlog, also with --quick [default: from the application's pace and timeouts]
+    #[arg(long, value_name = "RECORDS", requires = "input", value_parser = value_parser!(u32).range(1..=i64::from(backlog::RECORDS_MAX)), help_heading = FAULTS)]
+    pub(crate) backlog: Option<u32>,
     /// Also inject faults on the way to a database or service; the variable NAME has the address to use; repeatable
     #[arg(long = "proxy", value_name = "NAME=HOST:PORT", value_parser = proxy, help_heading = FAULTS)]
     pub(crate) proxies: Vec<(String, String)>,
@@ -110,6 +113,9 @@ pub(crate) struct Faults {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Reports {
+    /// After a pass, also list what the run saw, tried and left out
+    #[arg(long, help_heading = REPORTS)]
+    pub(crate) details: bool,
     /// Print the verdict as JSON
     #[arg(long, help_heading = REPORTS)]
     pub(crate) json: bool,
@@ -211,6 +217,12 @@ impl TestArgs {
         self.faults.skip.iter().any(|it| entry.is_skipped_by(it))
     }
 
+    /// Returns whether neither --skip nor --only leaves out a fault.
+    pub(crate) fn allows(&self, incident: Incident) -> bool {
+        let (entry, only) = (Entry::of_incident(incident), &self.faults.only);
+        !self.skips(&entry) && (only.is_empty() || only.contains(&entry.name))
+    }
+
     /// Returns the command for one seed, and for these faults if there are any. It has the options of the file too.
     pub(crate) fn repeat(&self, seed: u64, only: &[String]) -> String {
         let mut options = self
@@ -220,6 +232,9 @@ impl TestArgs {
             .without(&["config", "for", "shrink"]);
         if !only.is_empty() {
             options = options.without(&["only"]).with("only", only.join(","));
+            if !only.iter().any(|it| it == Incident::LongBacklog.name()) {
+                options = options.without(&["backlog"]);
+            }
         }
         options
             .with("seed", seed)
@@ -282,6 +297,10 @@ impl TestArgs {
             .any(|fault| skip.iter().any(|it| it.covers(fault)))
         {
             Err("--skip leaves out a fault of --only")
+        } else if self.faults.backlog.is_some() && !self.allows(Incident::LongBacklog) {
+            Err(
+                "--backlog sets the size of the fault long-backlog, which --only or --skip leaves out",
+            )
         } else if !it.bad_input.is_empty()
             && self.check.is_none()
             && (it.expect.is_none() || it.outputs.is_empty())

@@ -11,12 +11,16 @@ use seedlog_commands::{
 use seedlog_core::{
     client::{AdminRequest, AdminResponse},
     protocol::messages::{
-        ElectLeadersRequestData, IncrementalAlterConfigsRequestData, LeaveGroupRequestData,
+        AlterPartitionReassignmentsRequestData, ElectLeadersRequestData,
+        IncrementalAlterConfigsRequestData, LeaveGroupRequestData,
+        alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         leave_group_request::MemberIdentity,
     },
+    sorted::StableSort,
 };
 use seedlog_server::{
+    client::Admin,
     embedded::{Cluster, FIRST_EXTRA_LISTENER},
     faults::SchemaPorts,
 };
@@ -186,6 +190,39 @@ pub(crate) async fn elect_preferred_leaders(bootstrap: Bootstrap) -> Result<(), 
         .request(None, &request, |it| check(it.error_code, None))
         .await
         .map(drop)
+}
+
+/// Makes the brokers the preferred leaders of a topic's partitions in turn. No replica moves.
+pub(crate) async fn prefer_leaders_in_turn(
+    bootstrap: Bootstrap,
+    admin: &Admin,
+    topic: &str,
+) -> Result<(), Box<dyn Error>> {
+    let partitions = admin
+        .partitions(topic)
+        .await?
+        .into_iter()
+        .map(|(index, partition)| {
+            let mut replicas = Vec::from_iter(partition.replicas.iter().map(|it| it.0));
+            replicas.stable_sort();
+            let turn = index.unsigned_abs() as usize % replicas.len().max(1);
+            replicas.rotate_left(turn);
+            ReassignablePartition::default()
+                .with_partition_index(index)
+                .with_replicas(Some(replicas))
+        });
+    let topic = ReassignableTopic::default()
+        .with_name(wire(topic))
+        .with_partitions(partitions.collect());
+    let request = AlterPartitionReassignmentsRequestData::default().with_topics(vec![topic]);
+
+    let mut session = ExtendedSession::new(&bootstrap)?;
+    session
+        .request(None, &request, |it| {
+            check(it.error_code, it.error_message.as_ref())
+        })
+        .await?;
+    Ok(())
 }
 
 /// A share group starts at the log end when a broker first loads its partition, which may be after the first input.

@@ -72,6 +72,20 @@ impl Exercised {
         }
     }
 
+    /// Returns the ids of the largest long backlog.
+    pub(crate) const fn backlog(&self) -> u32 {
+        self.timing.backlog
+    }
+
+    /// Returns the outputs that got no record.
+    pub(crate) fn unwritten_topics(&self) -> impl Iterator<Item = &String> {
+        let unwritten = self
+            .topics
+            .iter()
+            .filter(|(_, (records, faults))| *records == 0 && faults.is_empty());
+        unwritten.map(|(topic, _)| topic)
+    }
+
     pub(crate) fn lines(&self) -> Vec<String> {
         let count =
             |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
@@ -111,6 +125,7 @@ impl Exercised {
             "commit_interval": seconds(self.timing.commit_interval),
             "write_interval": seconds(self.timing.write_interval),
             "seconds_per_record": seconds(self.timing.work),
+            "backlog": self.timing.backlog,
             "kills": self.kills,
             "rebalances": self.rebalances,
             "topics": topics.collect::<Value>(),

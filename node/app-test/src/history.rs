@@ -10,7 +10,7 @@ use std::{
 
 use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
 
-use super::{incarnation::Incarnation, judge::Library};
+use super::{incarnation::Incarnation, judge::Library, limits::Limits};
 
 /// Input ids are this prefix and [`ID_DIGITS`] digits, so that they can be found anywhere in a record.
 const ID_PREFIX: &str = "seedlog-";
@@ -218,6 +218,7 @@ pub(crate) struct History {
     /// Each group's generations or epochs in which a member got an assignment.
     pub(crate) generations: SortedSet<(String, i32)>,
     pub(crate) libraries: SortedSet<Library>,
+    pub(crate) limits: Limits,
 }
 
 impl History {
@@ -228,6 +229,13 @@ impl History {
     /// No request shows when a sink that keeps its own offsets has processed what it fetched.
     pub(crate) fn shows_progress(&self) -> bool {
         !self.writes.is_empty() || self.has_commits()
+    }
+
+    /// Returns whether the application reads a topic that it writes.
+    pub(crate) fn has_stages(&self) -> bool {
+        self.writes
+            .iter()
+            .any(|write| self.consumed.contains_key(&write.partition))
     }
 
     /// Returns whether a group has committed, or has yet to: it has records, and no new process has resumed at its own offsets.

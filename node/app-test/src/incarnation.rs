@@ -21,6 +21,11 @@ pub(crate) struct Incarnation {
     /// When it last sent records or offsets, and how often it has.
     pub(crate) last_output: Duration,
     pub(crate) outputs: usize,
+    /// When it joined its group, and when it last renewed a classic session there.
+    pub(crate) joined: Option<Duration>,
+    pub(crate) last_contact: Option<Duration>,
+    /// The first request of its open transaction.
+    pub(crate) transaction_since: Option<Duration>,
 }
 
 /// A member of a classic group.

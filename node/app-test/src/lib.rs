@@ -2,14 +2,18 @@
 
 mod activity;
 mod args;
+mod backlog;
 mod brokers;
+mod early_commits;
 mod exercised;
 mod feeder;
 mod history;
 mod incarnation;
 mod instances;
 mod judge;
+mod limits;
 mod logs;
+mod machine;
 mod options;
 mod plan;
 mod proxy;
@@ -19,6 +23,7 @@ mod run;
 mod scenarios;
 mod shrink;
 mod story;
+mod summary;
 mod table;
 mod template;
 mod timeline;
@@ -93,7 +98,7 @@ async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
     // Shrinking takes minutes, and may be interrupted.
     write_files(args, &report)?;
     if !args.reports.json {
-        report.text().iter().try_for_each(print)?;
+        report.text(args).iter().try_for_each(print)?;
     }
     if args.search.shrink && report.verdict() == Verdict::Violated {
         match shrink::shrink(args, report.worst()).await {

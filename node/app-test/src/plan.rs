@@ -8,7 +8,7 @@ use seedlog_core::sorted::{SortedSet, StableSort};
 
 use super::{
     TestArgs,
-    table::{Entry, Priority, Selector},
+    table::{Entry, Incident, Priority, Selector},
 };
 
 /// The estimated time of all faults of a run with --quick.
@@ -76,11 +76,15 @@ pub(crate) fn choose(
         budget = left.unwrap_or(budget);
         left.is_some()
     };
+    let is_requested = |it: &Entry| args.faults.backlog.is_some() && it.is(Incident::LongBacklog);
     entries.retain(|it| match (args.search.quick, earlier.is_new()) {
+        _ if is_requested(it) => true,
         (true, true) => it.priority <= Priority::Medium && fits(it),
         (false, true) => it.priority <= Priority::Usual || fits(it),
         (_, false) => fits(it),
     });
+    // It makes the history large, and an application that does not catch up gets no further fault.
+    entries.stable_sort_by_key(|it| it.is(Incident::LongBacklog));
     entries.into_iter().cloned().collect()
 }
 

@@ -7,13 +7,15 @@ use seedlog_core::sorted::SortedSet;
 use serde_json::{Value, json};
 
 use super::{
+    TestArgs,
     activity::Activity,
     exercised::Exercised,
     history::Id,
     instances::Exits,
-    judge::{Cause, Finding, Library},
+    judge::{Cause, Finding, Library, Symptom},
     plan::Coverage,
     shrink::{RUNS_MAX, Reproduction},
+    summary,
     table::{Call, Entry, Selector},
     untried::Untried,
 };
@@ -120,6 +122,7 @@ pub(crate) struct RunReport {
     pub(crate) reason: Option<String>,
     pub(crate) findings: Vec<Finding>,
     pub(crate) totals: String,
+    pub(crate) input_ids: usize,
     pub(crate) faults: Vec<FaultReport>,
     pub(crate) exercised: Exercised,
     /// Includes the earlier runs of --for.
@@ -163,12 +166,24 @@ impl RunReport {
         if let Some(first) = self.findings.first() {
             let [_, cause, fix] = first.describe(&self.libraries);
             lines.extend(first.story.iter().map(|line| format!("  {line}")));
-            lines.extend([format!("cause:  {cause}"), format!("fix:    {fix}")]);
+            lines.push(format!("cause:  {cause}"));
+            lines.extend(first.advice_line(fix));
         }
         for [before, finding] in self.findings.array_windows() {
-            let [name, _, fix] = finding.describe(&self.libraries);
+            let [name, cause, fix] = finding.describe(&self.libraries);
+            // A known cause often takes further records with it, whose requests do not prove that.
+            if finding.cause == Cause::Unknown && self.findings[0].cause != Cause::Unknown {
+                lines.push(format!(
+                    "also:   {}, perhaps for the same reason; fix that first",
+                    finding.summary
+                ));
+                continue;
+            }
             lines.push(format!("also:   {} ({name})", finding.summary));
-            lines.extend((before.cause != finding.cause).then(|| format!("fix:    {fix}")));
+            if before.cause != finding.cause {
+                lines.push(format!("cause:  {cause}"));
+                lines.extend(finding.advice_line(fix));
+            }
         }
         lines.extend(self.wait.map(|it| match self.verdict() {
             Verdict::Violated => format!(
@@ -191,11 +206,10 @@ impl RunReport {
             ));
         }
         // Many correct applications exit on an error, so the output matters only when no other cause is known.
-        let is_unexplained = self
-            .findings
-            .first()
-            .is_some_and(|it| it.cause >= Cause::BadInput)
-            || self.reason.as_ref().is_some_and(|it| !it.contains('\n'));
+        let is_unexplained = self.findings.first().is_some_and(|it| {
+            it.cause >= Cause::BadInput
+                && !matches!(it.symptom, Symptom::Check(Some(likely)) if likely < Cause::BadInput)
+        }) || self.reason.as_ref().is_some_and(|it| !it.contains('\n'));
         if let Some((_, exits)) = self.exits.last().filter(|_| is_unexplained) {
             lines.extend(exits.output.iter().map(|line| format!("  | {line}")));
         }
@@ -234,12 +248,12 @@ impl RunReport {
             }
             lines.extend(wrapped(label, &kinds, " "));
         }
-        lines.extend(
-            self.directory
-                .iter()
-                .map(|directory| format!("output: {}", directory.display())),
-        );
+        lines.extend(self.directory_line());
         lines
+    }
+
+    fn directory_line(&self) -> Option<String> {
+        Some(format!("output: {}", self.directory.as_ref()?.display()))
     }
 
     fn json(&self) -> Value {
@@ -263,6 +277,7 @@ impl RunReport {
             "faults": self.faults.iter().map(FaultReport::json).collect::<Value>(),
             "exercised": self.exercised.json(),
             "untried": self.untried.names_json(),
+            "untried_backlog": self.untried.backlog().map(|it| it.json()),
             "weaker": self.untried.weaknesses_json(),
             "waited": self.wait.map(|it| seconds(it.length)),
             "exits": self.exits.iter().map(exits).collect::<Value>(),
@@ -325,8 +340,18 @@ impl Report {
             .count()
     }
 
-    pub(crate) fn text(&self) -> Vec<String> {
+    pub(crate) fn text(&self, args: &TestArgs) -> Vec<String> {
         let mut lines = self.worst().text();
+        if self.verdict() == Verdict::Passed {
+            let mut brief = Vec::from(summary::lines(args, &self.runs));
+            if !args.reports.details {
+                // Only --keep leaves a directory.
+                brief.extend(self.worst().directory_line());
+                return brief;
+            }
+            brief.push(format!("total:  {}", self.worst().totals));
+            lines.splice(..1, brief);
+        }
         if self.runs.len() > 1 {
             let counts = [Verdict::Violated, Verdict::Passed, Verdict::Inconclusive]
                 .map(|it| format!("{} {}", self.count(it), it.name()));

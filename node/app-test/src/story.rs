@@ -1,16 +1,20 @@
 //! Builds the history of one record for a violation report.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
-use seedlog_core::{protocol::ErrorCode, sorted::StableSort};
+use seedlog_core::{
+    protocol::ErrorCode,
+    sorted::{SortedMap, SortedSet, StableSort},
+};
 
 use super::{
     history::{CommitKind, Consumption, Content, Event, History, Id, Producer, Write},
-    judge::{Evidence, Position},
+    judge::{Evidence, Overtaking, Position},
 };
 
 /// A verdict fits one screen.
 const EVENTS_MAX: usize = 10;
+const EVENTS_BEFORE_FAULT: usize = 2;
 const POSITIONS_MAX: usize = 3;
 /// A fault can hit a record that was sent this long before it.
 const IN_FLIGHT: Duration = Duration::from_millis(300);
@@ -22,9 +26,10 @@ pub(crate) struct Story {
     subject: String,
     events: Vec<(Duration, String)>,
     outcome: Option<String>,
-    /// When a write of the record failed, or a process ended that had not finished it.
-    failed_at: Option<Duration>,
-    fault: Option<usize>,
+    /// When a write of the record failed, a process ended that had not finished it, or it was fetched again.
+    setbacks: Vec<Duration>,
+    /// The fault of the last setback, and the time of its line.
+    fault: Option<(usize, Duration)>,
 }
 
 impl Story {
@@ -50,7 +55,9 @@ impl Story {
             .collect();
         let story = Self {
             subject: format!("{}, written to {}", name(&write.content), write.partition),
-            events: attempts.map(|write| describe(evidence, write)).collect(),
+            events: attempts
+                .map(|write| describe(evidence, write, "it"))
+                .collect(),
             outcome: Some(outcome("the partition", &positions)),
             ..Self::default()
         };
@@ -81,36 +88,7 @@ impl Story {
         let (history, mut story) = (evidence.history, Self::default());
         if let Some(id) = id {
             story.subject = format!("{id}, which --feed reported as accepted");
-            let has_id = |write: &&Write| write.content.ids.contains(&id);
-            story.events.extend(
-                history
-                    .writes
-                    .iter()
-                    .filter(has_id)
-                    .map(|write| describe(evidence, write)),
-            );
-            story
-                .events
-                .extend(history.held.iter().filter(has_id).map(|it| {
-                    (
-                        it.at,
-                        format!(
-                            "instance {} sent it to {}, and the fault held the request",
-                            it.instance, it.partition
-                        ),
-                    )
-                }));
-            let failed = history
-                .held
-                .iter()
-                .chain(&history.writes)
-                .filter(has_id)
-                .filter(|it| it.acknowledged.is_none());
-            let refusals = evidence.faults.iter().filter(|it| it.refused.contains(&id));
-            story.failed_at = failed
-                .map(|it| it.at)
-                .chain(refusals.map(|it| it.time.start))
-                .max();
+            story.add_writes(evidence, id, "it");
             story.outcome = (!topics.is_empty()).then(|| outcome_of_id(evidence, id, topics));
         }
         if let Some((partition, offset)) = position {
@@ -129,130 +107,217 @@ impl Story {
                     .consumed
                     .get(partition)
                     .into_iter()
-                    .flat_map(|it| fetches_and_commits(it, offset, stored.is_aborted)),
+                    .flat_map(|it| fetches_and_commits(history, it, offset, stored.is_aborted)),
             );
             let consumption = history
                 .consumed
                 .get(partition)
                 .filter(|_| !stored.is_aborted);
-            if let Some((at, instance)) =
-                consumption.and_then(|it| interruption(history, it, offset))
-            {
-                story
-                    .events
-                    .push((at, format!("the process of instance {instance} ended")));
-                story.failed_at.get_or_insert(at);
+            if let Some(consumption) = consumption {
+                story.add_redeliveries(history, consumption, offset);
             }
+        }
+
+        // What happened after the last output cannot have caused it.
+        let is_output = |it: &&Write| {
+            let log = evidence
+                .logs
+                .get(&it.partition)
+                .filter(|_| it.partition.is_in(topics));
+            let stored = log
+                .zip(it.acknowledged)
+                .and_then(|(log, offset)| log.records.get(&offset));
+            stored.is_some_and(|it| {
+                !it.is_aborted && id.is_some_and(|id| it.content.ids.contains(&id))
+            })
+        };
+        if let Some(last) = history.writes.iter().rfind(is_output) {
+            story.setbacks.retain(|at| *at <= last.at);
         }
         story.with_fault(evidence)
     }
 
-    pub(crate) fn ending_with(mut self, text: &str) -> Self {
-        self.outcome.get_or_insert_default().push_str(text);
-        self
+    /// Traces the writes of two records that changed places.
+    pub(crate) fn of_overtaking(
+        evidence: &Evidence<'_>,
+        Overtaking { earlier, later }: Overtaking<'_>,
+    ) -> Self {
+        let place =
+            |(id, (partition, offset)): (Id, Position<'_>)| format!("{id} at {partition}@{offset}");
+        let mut story = Self {
+            subject: format!(
+                "{} overtook {}, which has the same key and was before it in the input",
+                later.0, earlier.0
+            ),
+            outcome: Some(format!(
+                "the output has {}, and {}",
+                place(later),
+                place(earlier)
+            )),
+            ..Self::default()
+        };
+        for (id, _) in [earlier, later] {
+            story.add_writes(evidence, id, &id.to_string());
+        }
+        story.with_fault(evidence)
     }
 
-    /// Adds the fault of the failure, or else the first during the story or the one before it, and the first event of each kind.
+    /// `record` is the story's word for the id.
+    fn add_writes(&mut self, evidence: &Evidence<'_>, id: Id, record: &str) {
+        let has_id = |write: &&Write| write.content.ids.contains(&id);
+        for write in evidence.history.writes.iter().filter(has_id) {
+            self.events.push(describe(evidence, write, record));
+            self.setbacks
+                .extend(write.acknowledged.is_none().then_some(write.at));
+        }
+        for Write {
+            at,
+            instance,
+            partition,
+            ..
+        } in evidence.history.held.iter().filter(has_id)
+        {
+            let text = format!(
+                "instance {instance} sent {record} to {partition}, and the fault held the request"
+            );
+            self.events.push((*at, text));
+            self.setbacks.push(*at);
+        }
+        let refusals = evidence.faults.iter().filter(|it| it.refused.contains(&id));
+        self.setbacks.extend(refusals.map(|it| it.time.start));
+    }
+
+    /// Adds the end of each process that had fetched a record, unless that was well after its commit.
+    fn add_redeliveries(&mut self, history: &History, consumption: &Consumption, offset: i64) {
+        let commit = consumption.commits.iter().find(|it| it.covers(offset));
+        let until = commit.map_or(Duration::MAX, |it| it.at + IN_FLIGHT);
+        let fetches = consumption
+            .fetches
+            .iter()
+            .filter(|it| it.offsets.contains(&offset));
+        self.setbacks
+            .extend(fetches.clone().skip(1).map(|it| it.at));
+
+        let ends = fetches.filter_map(|fetch| {
+            let mut restarts = history.restarts.iter();
+            restarts.find(|(at, instance)| {
+                *instance == fetch.instance && (fetch.at..until).contains(at)
+            })
+        });
+        for (at, instance) in SortedSet::from_iter(ends) {
+            self.events
+                .push((*at, format!("the process of instance {instance} ended")));
+            self.setbacks.push(*at);
+        }
+    }
+
+    /// Adds the faults, and the first event of each kind since the last of them.
     fn with_fault(mut self, evidence: &Evidence<'_>) -> Self {
         self.events.stable_sort();
         // A client's retries.
         self.events
             .dedup_by(|a, b| a.1 == b.1 && a.1.contains(" returned "));
-        let (Some((start, _)), Some((end, _))) = (self.events.first(), self.events.last()) else {
+        let (Some(&(start, _)), Some(&(end, _))) = (self.events.first(), self.events.last()) else {
             return self;
         };
+
+        let faults = self.faults(evidence, start..end);
+        self.fault = faults.last_key_value().map(|(index, at)| (*index, *at));
+        for (index, at) in faults {
+            let label = if Some(index) == self.fault() {
+                "fault"
+            } else {
+                "earlier fault"
+            };
+            self.events
+                .push((at, format!("{label}: {}", evidence.faults[index].detail)));
+        }
+
+        let since = self.fault.map_or(start, |(_, at)| start.max(at));
         let steps = [
             (Event::Rebalance, "joined a rebalance"),
             (Event::Abort, "aborted a transaction"),
             (Event::Sigterm, "got SIGTERM"),
-        ]
-        .map(|(event, text)| {
-            let (at, instance, _) = evidence
-                .history
-                .events
-                .iter()
-                .find(|it| it.2 == event && (*start..*end + IN_FLIGHT).contains(&it.0))?;
-            Some((*at, format!("instance {instance} {text}")))
-        });
+        ];
+        for (event, text) in steps {
+            let mut events = evidence.history.events.iter();
+            let first = events.find(|it| it.2 == event && (since..end + IN_FLIGHT).contains(&it.0));
+            self.events.extend(
+                first.map(|(at, instance, _)| (*at, format!("instance {instance} {text}"))),
+            );
+        }
+        self.events.stable_sort();
+        self
+    }
+
+    /// Returns the fault of each setback; without one, the first fault during the story or the one before it. Each has the time at
+    /// which to show it: a fault learns of its request a moment after the request has failed.
+    fn faults(&self, evidence: &Evidence<'_>, time: Range<Duration>) -> SortedMap<usize, Duration> {
         let fired = evidence
             .faults
             .iter()
             .enumerate()
             .filter(|(_, it)| it.has_fired);
-        let mut earlier = fired
-            .clone()
-            .filter(|(_, it)| it.time.start <= *end + IN_FLIGHT);
-        let at = |moment: Duration| {
-            fired
+        let mut faults = SortedMap::new();
+        for moment in &self.setbacks {
+            let latest = fired
                 .clone()
-                .rfind(|(_, it)| it.time.start <= moment + IN_FLIGHT / 3)
-        };
-        let fault = self
-            .failed_at
-            .and_then(at)
-            .or_else(|| earlier.clone().find(|(_, it)| it.time.end >= *start))
-            .or_else(|| earlier.next_back())
-            .filter(|(_, it)| it.time.end + AFTERMATH >= *start);
-        if let Some((index, fault)) = fault {
-            self.fault = Some(index);
-            self.events
-                .push((fault.time.start, format!("fault: {}", fault.detail)));
+                .rfind(|(_, it)| it.time.start <= *moment + IN_FLIGHT / 3);
+            if let Some((index, fault)) = latest {
+                let at = faults.entry(index).or_insert(fault.time.start);
+                *at = (*moment).min(*at);
+            }
         }
-        self.events.extend(steps.into_iter().flatten());
-        self.events.stable_sort();
-        self
+        if faults.is_empty() {
+            let mut earlier = fired.filter(|(_, it)| it.time.start <= time.end + IN_FLIGHT);
+            let during = earlier.clone().find(|(_, it)| it.time.end >= time.start);
+            faults.extend(
+                during
+                    .or_else(|| earlier.next_back())
+                    .map(|(index, it)| (index, it.time.start)),
+            );
+        }
+        faults.retain(|index, _| evidence.faults[*index].time.end + AFTERMATH >= time.start);
+        faults
     }
 
     /// Returns the position of its fault among those of the run.
-    pub(crate) const fn fault(&self) -> Option<usize> {
-        self.fault
+    pub(crate) fn fault(&self) -> Option<usize> {
+        self.fault.map(|(index, _)| index)
     }
 
     pub(crate) fn start(&self) -> Option<Duration> {
         self.events.first().map(|(at, _)| *at)
     }
 
+    /// A long story leaves out its start rather than its fault.
     pub(crate) fn into_lines(self) -> Vec<String> {
+        let before_fault = self
+            .fault
+            .map_or(0, |(_, at)| self.events.partition_point(|it| it.0 < at));
+        let skipped = before_fault
+            .saturating_sub(EVENTS_BEFORE_FAULT)
+            .min(self.events.len().saturating_sub(EVENTS_MAX));
+        let (shown, rest) =
+            self.events[skipped..].split_at(EVENTS_MAX.min(self.events.len() - skipped));
+
         let mut lines = vec![self.subject];
+        lines.extend((skipped > 0).then(|| format!("          after {skipped} earlier events")));
         lines.extend(
-            self.events
+            shown
                 .iter()
-                .take(EVENTS_MAX)
                 .map(|(at, what)| format!("{:6.2} s  {what}", at.as_secs_f64())),
         );
-        lines.extend((self.events.len() > EVENTS_MAX).then(|| {
-            format!(
-                "          and {} more events",
-                self.events.len() - EVENTS_MAX
-            )
-        }));
+        lines.extend(
+            (!rest.is_empty()).then(|| format!("          and {} more events", rest.len())),
+        );
         lines.extend(self.outcome.map(|outcome| format!("     end  {outcome}")));
         lines
     }
 }
 
-/// Returns the first end of a process that had fetched a record, unless that was well after its commit.
-fn interruption(
-    history: &History,
-    consumption: &Consumption,
-    offset: i64,
-) -> Option<(Duration, u16)> {
-    let commit = consumption.commits.iter().find(|it| it.covers(offset));
-    let until = commit.map_or(Duration::MAX, |it| it.at + IN_FLIGHT);
-    let mut fetches = consumption
-        .fetches
-        .iter()
-        .filter(|it| it.offsets.contains(&offset));
-    fetches.find_map(|fetch| {
-        history
-            .restarts
-            .iter()
-            .copied()
-            .find(|(at, instance)| *instance == fetch.instance && (fetch.at..until).contains(at))
-    })
-}
-
 fn fetches_and_commits(
+    history: &History,
     consumption: &Consumption,
     offset: i64,
     is_aborted: bool,
@@ -287,7 +352,7 @@ fn fetches_and_commits(
             ),
         ));
     }
-    // Each instance's first commit past the record.
+    // The first commit past the record, and that of each other process that had fetched it.
     let mut instances = Vec::new();
     for commit in consumption
         .commits
@@ -297,7 +362,10 @@ fn fetches_and_commits(
         let has_fetched = consumption
             .fetches
             .iter()
-            .any(|it| it.instance == commit.instance && it.offsets.contains(&offset));
+            .filter(|it| it.instance == commit.instance && it.offsets.contains(&offset))
+            .any(|it| {
+                !history.has_restarted(it.instance, it.at..commit.at.saturating_sub(IN_FLIGHT))
+            });
         if instances.is_empty() || (has_fetched && !instances.contains(&commit.instance)) {
             let committed = format!("committed offset {}", commit.offset);
             let what = match commit.kind {
@@ -320,7 +388,7 @@ fn name(content: &Content) -> String {
     )
 }
 
-fn describe(evidence: &Evidence<'_>, write: &Write) -> (Duration, String) {
+fn describe(evidence: &Evidence<'_>, write: &Write, record: &str) -> (Duration, String) {
     let how = match (write.producer, write.acks) {
         (Producer::Transactional, _) => "in a transaction".to_owned(),
         (_, -1) => "with acks=all".to_owned(),
@@ -340,7 +408,7 @@ fn describe(evidence: &Evidence<'_>, write: &Write) -> (Duration, String) {
     (
         write.at,
         format!(
-            "instance {} sent it to {} {how}: {response}",
+            "instance {} sent {record} to {} {how}: {response}",
             write.instance, write.partition
         ),
     )

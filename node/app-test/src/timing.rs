@@ -21,6 +21,10 @@ pub(crate) struct Timing {
     pub(crate) topics: SortedMap<Arc<str>, f64>,
     /// The ids that give every instance a backlog of a few seconds.
     pub(crate) burst: u32,
+    /// The time of all instances and stages together for one id of a backlog.
+    pub(crate) time_per_id: Duration,
+    /// The ids of the largest long backlog so far.
+    pub(crate) backlog: u32,
 }
 
 impl Timing {

@@ -5,9 +5,12 @@ use serde_json::{Value, json};
 
 use super::{
     TestArgs,
+    backlog::{Need, Sizing},
+    history::History,
+    limits::Limit,
     plan::Coverage,
     report::{FaultReport, wrapped},
-    table::{Entry, Selector},
+    table::{Entry, Incident, Selector},
     timing::Timing,
 };
 
@@ -21,6 +24,11 @@ pub(crate) struct Untried {
     /// The long faults that ended without a reaction.
     outlasted: Vec<String>,
     weaknesses: Vec<String>,
+    /// How busy the processors were, if the application had to compete for them.
+    busy_percent: Option<u64>,
+    backlog: Option<Need>,
+    /// The first limit that the application exceeded under the long backlog.
+    exceeded_limit: Option<Limit>,
 }
 
 #[derive(Debug, Default)]
@@ -61,7 +69,14 @@ impl Untried {
     }
 
     /// Notes where a slow application or machine has reduced the load.
-    pub(crate) fn with_load(mut self, args: &TestArgs, timing: &Timing, rate: f64) -> Self {
+    pub(crate) fn with_load(
+        mut self,
+        args: &TestArgs,
+        timing: &Timing,
+        rate: f64,
+        busy_percent: Option<u64>,
+    ) -> Self {
+        self.busy_percent = busy_percent;
         let workload = &args.workload;
         if !workload.is_fed() {
             return self;
@@ -78,6 +93,39 @@ impl Untried {
             ));
         }
         self
+    }
+
+    /// Only a long backlog measures the pace well enough to name a larger one.
+    pub(crate) fn with_backlog(
+        mut self,
+        history: &History,
+        faults: &[FaultReport],
+        sizing: &Sizing,
+    ) -> Self {
+        if let Some(fault) = faults.iter().rfind(|it| it.entry.is(Incident::LongBacklog)) {
+            let mut overruns = history.overruns_since(fault.time.start);
+            let first = overruns
+                .find(|it| it.time.start >= fault.time.start && it.time.end <= fault.time.end);
+            self.exceeded_limit = first.map(|it| it.limit);
+            self.backlog = sizing.untried();
+        }
+        self
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.faults.is_empty()
+    }
+
+    pub(crate) const fn was_machine_busy(&self) -> bool {
+        self.busy_percent.is_some() && !self.weaknesses.is_empty()
+    }
+
+    pub(crate) const fn backlog(&self) -> Option<Need> {
+        self.backlog
+    }
+
+    pub(crate) const fn exceeded_limit(&self) -> Option<Limit> {
+        self.exceeded_limit
     }
 
     pub(crate) fn lines(&self) -> Vec<String> {
@@ -99,8 +147,12 @@ impl Untried {
             lines.extend(wrapped("", &self.outlasted, " "));
         }
         if !self.weaknesses.is_empty() {
+            let reason = self.busy_percent.map_or_else(
+                || "the application is slow".to_owned(),
+                |it| format!("other programs kept the machine {it} % busy"),
+            );
             lines.push(format!(
-                "weaker: the application or the machine was slow, so {}",
+                "weaker: {reason}, so {}",
                 self.weaknesses.join(", and ")
             ));
         }

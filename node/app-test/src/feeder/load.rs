@@ -1,8 +1,13 @@
-//! The state that the input shares with the faults: its bursts and its backlog.
+//! The state that the input shares with the faults: its bursts, its backlog and the place of each id.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
+};
+
+use super::super::{
+    early_commits::InputIds,
+    history::{Id, Partition},
 };
 
 #[derive(Clone, Debug, Default)]
@@ -13,6 +18,9 @@ struct State {
     burst: u32,
     fed: u32,
     backlogs: Vec<(Duration, u32)>,
+    /// The ids that were not in the latest of those backlogs.
+    finished: u32,
+    ids: InputIds,
 }
 
 impl Load {
@@ -46,8 +54,20 @@ impl Load {
         self.lock().backlogs.last().map_or(0, |it| it.1)
     }
 
+    pub(crate) fn finished(&self) -> u32 {
+        self.lock().finished
+    }
+
     pub(crate) fn backlogs(&self) -> Vec<(Duration, u32)> {
         self.lock().backlogs.clone()
+    }
+
+    pub(crate) fn with_ids<T>(&self, read: impl FnOnce(&InputIds) -> T) -> T {
+        read(&self.lock().ids)
+    }
+
+    pub(super) fn on_stored(&self, id: Id, partition: Partition, offset: i64) {
+        self.lock().ids.insert((partition, offset), id);
     }
 
     pub(super) fn on_fed(&self) {
@@ -56,6 +76,8 @@ impl Load {
     }
 
     pub(super) fn on_backlog(&self, at: Duration, ids: i64) {
-        self.lock().backlogs.push((at, ids.try_into().unwrap_or(0)));
+        let (state, ids) = (&mut *self.lock(), ids.try_into().unwrap_or(0));
+        state.backlogs.push((at, ids));
+        state.finished = state.fed.saturating_sub(ids);
     }
 }

@@ -41,7 +41,7 @@ impl Feeder {
     ) -> Result<Self, String> {
         let ((running, stopped), pace) = (
             oneshot::channel(),
-            Pace::new(&args.workload, recorder, load),
+            Pace::new(&args.workload, recorder, load.clone()),
         );
         let (source, task) = if let Some(command) = command {
             let feed = Feed::start(command, directory)
@@ -51,7 +51,7 @@ impl Feeder {
             let source = Source::new(client, &args.workload, template);
             (
                 Some(source.clone()),
-                tokio::spawn(source.feed(pace, stopped)),
+                tokio::spawn(source.feed(pace, load, stopped)),
             )
         };
         Ok(Self {

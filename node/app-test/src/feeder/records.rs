@@ -15,10 +15,10 @@ use tokio::{sync::oneshot, task::JoinSet, time};
 use super::{
     super::{
         args::{BadInput, Topics, Workload},
-        history::Id,
+        history::{Id, Partition},
         template::Template,
     },
-    Pace, check_limits,
+    Load, Pace, check_limits,
 };
 
 #[derive(Clone, Debug)]
@@ -53,9 +53,7 @@ impl Source {
         const UNDECODABLE: &[u8] = b"\xff\xfe{undecodable\x80";
         let key = |own: String| self.keys.map_or(own, |keys| format!("key-{}", id.0 % keys));
         let record = |topics: &Topics| {
-            let (topic, bad_key) = (&topics[id.0 as usize % topics.len()], || {
-                key(format!("bad-{}", id.0))
-            });
+            let (topic, bad_key) = (topic_of(topics, id), || key(format!("bad-{}", id.0)));
             Ok(match bad {
                 Some(BadInput::Tombstone) => Record::tombstone(topic, bad_key()),
                 Some(BadInput::Undecodable) => Record::new(topic, UNDECODABLE).key(bad_key()),
@@ -138,6 +136,7 @@ impl Source {
     pub(super) async fn feed(
         self,
         mut pace: Pace,
+        load: Load,
         mut stopped: oneshot::Receiver<()>,
     ) -> Result<SortedSet<Id>, String> {
         let producer = self.client.producer().map_err(|error| error.to_string())?;
@@ -151,16 +150,23 @@ impl Source {
                     let (id, records) = self.next()?;
                     let count = id.0 as usize * records.len();
                     check_limits(count, count * self.template.text_bytes())?;
-                    for record in records {
-                        let producer = producer.clone();
-                        sends.spawn(async move { producer.send(record).await });
+                    for (record, topics) in records.into_iter().zip(&self.inputs) {
+                        let (producer, topic) = (producer.clone(), Arc::from(topic_of(topics, id)));
+                        sends.spawn(async move { producer.send(record).await.map(|it| (id, topic, it)) });
                     }
                 }
                 Some(sent) = sends.join_next() => {
-                    sent.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+                    let (id, topic, stored) = sent.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+                    let partition = Partition { topic, index: stored.partition };
+                    load.on_stored(id, partition, stored.offset.expect("the producer awaits acknowledgements"));
                 }
                 else => return Ok(SortedSet::new()),
             }
         }
     }
+}
+
+/// The topics of one --input get the ids in turn.
+fn topic_of(topics: &Topics, id: Id) -> &str {
+    &topics[id.0 as usize % topics.len()]
 }

@@ -13,8 +13,8 @@ pub(crate) enum Library {
     Sarama,
     KafkaGo,
     KafkaJs,
-    /// Or aiokafka, which has the same settings.
     KafkaPython,
+    Aiokafka,
 }
 
 impl Library {
@@ -29,7 +29,7 @@ impl Library {
             ("segmentio/kafka-go", Self::KafkaGo),
             ("kafkajs", Self::KafkaJs),
             ("kafka-python", Self::KafkaPython),
-            ("aiokafka", Self::KafkaPython),
+            ("aiokafka", Self::Aiokafka),
         ];
         let known = names.into_iter().find(|(part, _)| name.contains(part));
         known
@@ -37,14 +37,45 @@ impl Library {
             .or_else(|| (name == "kgo").then_some(Self::FranzGo))
     }
 
+    /// Whether its heartbeats wait while the application works.
+    pub(crate) const fn shares_its_thread(self) -> bool {
+        matches!(self, Self::KafkaJs | Self::Aiokafka)
+    }
+
+    /// Whether it leaves its group if the application does not poll within the rebalance timeout.
+    pub(crate) const fn limits_its_polls(self) -> bool {
+        matches!(
+            self,
+            Self::Java | Self::Streams | Self::Librdkafka | Self::KafkaPython
+        )
+    }
+
     const fn fix(self, cause: Cause) -> Option<&'static str> {
         use Cause::{
-            Acks, CommitBeforeOutput, NoTransaction, OffsetReset, OffsetsOutside, ReadUncommitted,
-            Retry, Zombie,
+            Acks, CommitBeforeOutput, NoTransaction, OffsetReset, OffsetsOutside, OrderAfterRetry,
+            PollInterval, ReadUncommitted, Retry, SessionTimeout, UnfilteredAborts, Zombie,
         };
         Some(match (self, cause) {
+            (_, OrderAfterRetry) => return self.fix(Retry),
             (Self::Streams, NoTransaction | ReadUncommitted) => {
                 "set processing.guarantee=exactly_once_v2"
+            }
+            (Self::Java | Self::Streams | Self::Librdkafka, Acks) => "set acks=all",
+            (Self::Java | Self::Streams | Self::Librdkafka, Retry) => "set enable.idempotence=true",
+            (Self::Java | Self::Streams | Self::Librdkafka, OffsetReset) => {
+                "set auto.offset.reset=earliest"
+            }
+            (Self::Java | Self::Librdkafka, ReadUncommitted) => {
+                "set isolation.level=read_committed"
+            }
+            (Self::Java | Self::Librdkafka, Zombie) => {
+                "pass the consumer's current group metadata with the transaction's offsets"
+            }
+            (Self::Java | Self::Streams, PollInterval) => {
+                "lower max.poll.records, or raise max.poll.interval.ms"
+            }
+            (Self::Librdkafka, PollInterval) => {
+                "take fewer records between two polls, or raise max.poll.interval.ms"
             }
             (Self::Java, CommitBeforeOutput) => {
                 "wait for the future of each send before the commit or the next poll; in Spring, before the listener returns or acknowledges"
@@ -74,7 +105,9 @@ impl Library {
                 "kafka-go's Writer has neither idempotence nor transactions: use another client, or --expect at-least-once"
             }
             (Self::KafkaGo, OffsetReset) => "set StartOffset: FirstOffset in the ReaderConfig",
-            (Self::KafkaGo, ReadUncommitted) => "use a client that skips aborted records",
+            (Self::KafkaGo, ReadUncommitted | UnfilteredAborts) => {
+                "use a client that skips aborted records"
+            }
             (Self::KafkaGo, CommitBeforeOutput) => {
                 "read with FetchMessage, and call CommitMessages after WriteMessages has succeeded without Async"
             }
@@ -85,16 +118,28 @@ impl Library {
             (Self::KafkaJs, CommitBeforeOutput) => {
                 "await each send before the handler returns or resolves the offset"
             }
-            (Self::KafkaPython, Retry) => "set enable_idempotence=True",
-            (Self::KafkaPython, OffsetReset) => "set auto_offset_reset='earliest'",
-            (Self::KafkaPython, ReadUncommitted) => "set isolation_level='read_committed'",
+            (Self::KafkaJs, SessionTimeout) => {
+                "await heartbeat() after each message of eachBatch, or use eachMessage"
+            }
+            (Self::KafkaPython | Self::Aiokafka, Acks) => "set acks='all'",
+            (Self::KafkaPython | Self::Aiokafka, Retry) => "set enable_idempotence=True",
+            (Self::KafkaPython | Self::Aiokafka, OffsetReset) => "set auto_offset_reset='earliest'",
+            (Self::KafkaPython | Self::Aiokafka, ReadUncommitted) => {
+                "set isolation_level='read_committed'"
+            }
+            (Self::KafkaPython, PollInterval) => {
+                "lower max_poll_records, or raise max_poll_interval_ms"
+            }
+            (Self::Aiokafka, SessionTimeout) => {
+                "move blocking work off the event loop, or pass max_records to getmany"
+            }
             _ => return None,
         })
     }
 }
 
 impl Finding {
-    /// Returns the name of its cause, what the application does wrong, and the fix.
+    /// Returns the name of its cause, what the application does wrong, and the fix, which may be empty.
     pub(crate) fn describe(&self, libraries: &SortedSet<Library>) -> [&'static str; 3] {
         let [name, mut explanation, mut fix] = self.cause.describe();
         match (self.cause, self.symptom) {
@@ -126,5 +171,13 @@ impl Finding {
             }
         }
         [name, explanation, fix]
+    }
+
+    /// Returns the report's line for a fix. Without a known cause, that is only a way to look further.
+    pub(crate) fn advice_line(&self, fix: &str) -> Option<String> {
+        let is_known =
+            self.cause < Cause::Stalled || matches!(self.symptom, Symptom::Check(Some(_)));
+        let label = if is_known { "fix:" } else { "next:" };
+        (!fix.is_empty()).then(|| format!("{label:8}{fix}"))
     }
 }

@@ -10,7 +10,7 @@ use seedlog_core::{
 use super::{
     super::{
         history::{Commit, CommitKind, Event, History, Id, Partition, Producer, Write},
-        table::Call,
+        table::{Call, Incident},
     },
     Cause, Evidence, FaultReport, Position,
 };
@@ -99,7 +99,7 @@ impl<'a> Blame<'a> {
         }
     }
 
-    fn attempts(&self, id: Id) -> &[&'a Write] {
+    pub(super) fn attempts(&self, id: Id) -> &[&'a Write] {
         self.attempts.get(&id).map_or(&[], Vec::as_slice)
     }
 
@@ -160,12 +160,12 @@ impl<'a> Blame<'a> {
             Cause::Stalled
         } else if attempts.is_empty() && may_be_filtered {
             Cause::Unknown
-        } else if let Some(start) = position.and_then(|it| self.evidence.bad_input_beside(it))
+        } else if let Some(fault) = position.and_then(|it| self.evidence.bad_input_beside(it))
             && attempts
                 .iter()
-                .all(|it| it.at < start && it.acknowledged.is_none())
+                .all(|it| it.at < fault.time.start && it.acknowledged.is_none())
         {
-            Cause::BadInput
+            Cause::of_bad_input(fault)
         } else if self.has_outbox() {
             // The brokers cannot see why a record was never taken from the store.
             if attempts.is_empty() || attempts.iter().any(|it| it.acknowledged.is_some()) {
@@ -385,6 +385,12 @@ impl<'a> Blame<'a> {
         }
     }
 
+    /// A fault that a commit triggers begins a moment after it.
+    fn fault_at(&self, commit: &Commit) -> Option<&FaultReport> {
+        let mut faults = self.evidence.faults.iter().filter(|it| it.has_fired);
+        faults.rfind(|it| (it.time.start.saturating_sub(MOMENT)..it.time.end).contains(&commit.at))
+    }
+
     /// `commit` was the first to cover a missing record.
     fn of_commit(
         &self,
@@ -440,8 +446,15 @@ impl<'a> Blame<'a> {
         if self.is_at_shutdown(commit, partition) {
             return Cause::CommitAtShutdown;
         }
+        let fault = self.fault_at(commit);
+        let is_killed_early = fault.is_some_and(|it| it.entry.is(Incident::KillAtEarlyCommit))
+            && history.has_restarted(instance, commit.at..commit.at + LATE_REQUEST);
+        let is_in_backlog = fault.is_some_and(|it| it.entry.is(Incident::LongBacklog));
         match commit.kind {
-            _ if own.is_none() && !self.is_queued(commit, is_own) => Cause::Unknown,
+            _ if own.is_none() && is_in_backlog => Cause::DroppedInBacklog,
+            _ if own.is_none() && !is_killed_early && !self.is_queued(commit, is_own) => {
+                Cause::Unknown
+            }
             CommitKind::Share(_) => Cause::AcceptBeforeOutput,
             _ if history.has_event(
                 instance,

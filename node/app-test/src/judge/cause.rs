@@ -1,6 +1,14 @@
 //! The causes that a verdict names, and their fixes.
+//!
+//! A fix here must hold for every client library, and follow from the requests. A cause inside the application or its store has none:
+//! the run cannot see what the application does there already.
 
-/// Ordered from the most to the least specific.
+use super::{
+    super::{args::BadInput, table::Incident},
+    FaultReport,
+};
+
+/// Ordered from the most to the least specific. Those that differ only in their evidence share a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
     Broker,
@@ -17,6 +25,10 @@ pub(crate) enum Cause {
     RestOfPoll,
     NoRewind,
     ReadUncommitted,
+    UnfilteredAborts,
+    SessionTimeout,
+    PollInterval,
+    TransactionTimeout,
     OffsetsOutside,
     Zombie,
     NoTransaction,
@@ -26,8 +38,16 @@ pub(crate) enum Cause {
     LostState,
     LostResponse,
     UpstreamDuplicate,
+    OrderAcrossPartitions,
     Order,
+    OrderAfterRetry,
+    OrderAfterResend,
+    OrderDespiteIdempotence,
+    OrderUnexplained,
     BadInput,
+    FatalDuplicate,
+    DroppedInBacklog,
+    CrashOnBacklog,
     NotFetching,
     Stalled,
     Check,
@@ -35,7 +55,15 @@ pub(crate) enum Cause {
 }
 
 impl Cause {
-    /// Returns its name in reports, what the application does wrong, and the fix.
+    pub(super) fn of_bad_input(fault: &FaultReport) -> Self {
+        if fault.entry.is(Incident::BadInput(BadInput::Duplicate)) {
+            Self::FatalDuplicate
+        } else {
+            Self::BadInput
+        }
+    }
+
+    /// Returns its name in reports, what the application does wrong, and the fix, which may be empty.
     #[expect(clippy::too_many_lines, reason = "one table")]
     pub(super) const fn describe(self) -> [&'static str; 3] {
         match self {
@@ -47,17 +75,17 @@ impl Cause {
             Self::Acks => [
                 "acks",
                 "the producer does not wait for replication, so a failover loses its writes",
-                "set acks=all",
+                "let the producer wait for all in-sync replicas (acks=all)",
             ],
             Self::Retry => [
                 "retry-without-idempotence",
                 "the producer sends a record again after a lost response, and the broker cannot recognize it",
-                "set enable.idempotence=true",
+                "make the producer idempotent",
             ],
             Self::OffsetReset => [
                 "offset-reset",
                 "a partition without a committed offset moved to a consumer that starts at the end",
-                "set auto.offset.reset=earliest",
+                "let the consumer start at the earliest offset if its group has none",
             ],
             Self::NoOffsets => [
                 "no-committed-offset",
@@ -82,22 +110,22 @@ impl Cause {
             Self::Outbox => [
                 "outbox",
                 "records pass through a store, and one whose send failed was never sent again",
-                "mark an entry as sent only after its acknowledgement, and let claims expire",
+                "",
             ],
             Self::Redelivery => [
                 "redelivery",
-                "the records were read again after a crash or a rebalance, and their first handling had left state behind",
-                "store a record's effect and its id in one transaction, and skip known ids; state in memory must rewind with the offsets",
+                "the records were read again after a crash or a rebalance, and what their first handling had left behind made the second repeat or skip their effect",
+                "",
             ],
             Self::LostState => [
                 "lost-state",
                 "an aggregate starts again from nothing after a restart or a rebalance",
-                "store the state with the offsets, or rebuild it from the output when a partition is assigned",
+                "",
             ],
             Self::LostResponse => [
                 "lost-response",
                 "the other system handled a request whose response was lost or late, and the application repeated it or gave up",
-                "retry with an idempotency key, such as the record's id",
+                "",
             ],
             Self::UpstreamDuplicate => [
                 "upstream-duplicate",
@@ -112,12 +140,12 @@ impl Cause {
             Self::AcceptBeforeOutput => [
                 "accept-before-output",
                 "the share consumer accepts a record before its output is acknowledged",
-                "flush the producer and check its results before the next poll or commit",
+                "wait for the result of each send before the next poll or commit",
             ],
             Self::CommitAtShutdown => [
                 "commit-at-shutdown",
                 "after SIGTERM, the consumer commits records whose output is not written",
-                "finish the records and flush the producer before the last commit, and before closing the consumer",
+                "finish the records and wait for their sends before the last commit, and before closing the consumer",
             ],
             Self::DeliveryError => [
                 "ignored-delivery-error",
@@ -132,22 +160,82 @@ impl Cause {
             Self::RestOfPoll => [
                 "skipped-after-error",
                 "after a failed send, the consumer committed other records that it had fetched and never sent",
-                "after an error, seek every partition of the poll back to its first unfinished record, or exit without a commit",
+                "after an error, go back to the first unfinished record of every partition of the poll, or exit without a commit",
             ],
             Self::NoRewind => [
                 "abort-without-rewind",
                 "after an aborted transaction, the consumer goes on behind the aborted records",
-                "seek to the committed offsets after an abort, or exit",
+                "go back to the committed offsets after an abort, or exit",
             ],
             Self::Order => [
                 "order",
-                "the records of a key overtake each other, or go to different partitions",
-                "process each key on one thread, keep the key, and use an idempotent producer",
+                "the application sends the records of a key in another order than it has read them",
+                "send a key's next record only after the previous one",
+            ],
+            Self::OrderAcrossPartitions => [
+                "order",
+                "the records of one key go to different partitions, between which there is no order",
+                "send each record with the key of its input, and let that key choose the partition",
+            ],
+            Self::OrderAfterRetry => [
+                "order",
+                "a send failed, and a later one succeeded before the producer, which is not idempotent, had retried it",
+                "make the producer idempotent",
+            ],
+            Self::OrderAfterResend => [
+                "order",
+                "a send was rejected, and the application sent that record again behind later ones of its key",
+                "send a key's next record only after the previous one is acknowledged",
+            ],
+            Self::OrderDespiteIdempotence => [
+                "order",
+                "a send failed, and was repeated behind later ones although the producer is idempotent: either the application repeats it, or the client library has a bug",
+                "",
+            ],
+            Self::OrderUnexplained => [
+                "order",
+                "the records of a key overtook each other, and no single process sent both",
+                "",
+            ],
+            Self::FatalDuplicate => [
+                "bad-input",
+                "a record that is in the input twice stops the application, or takes other records with it",
+                "treat the second record with an id as done, also if both are in one batch",
+            ],
+            Self::SessionTimeout => [
+                "session-timeout",
+                "a large batch keeps the consumer from sending heartbeats, so it loses its partitions before it can commit, and the same records come again",
+                "send heartbeats during a batch, or take fewer records at a time",
+            ],
+            Self::PollInterval => [
+                "poll-interval",
+                "a large batch takes longer than the consumer allows between two polls, so it leaves its group before it can commit, and the same records come again",
+                "take fewer records at a time, so that a batch ends well within that interval",
+            ],
+            Self::TransactionTimeout => [
+                "transaction-timeout",
+                "a large batch keeps its transaction open for too long, so the broker aborts it, and the same records come again",
+                "put fewer records into one transaction, so that it ends well within that timeout",
+            ],
+            Self::CrashOnBacklog => [
+                "crash-on-backlog",
+                "the application exits whenever it gets a large backlog, and then gets the same records again",
+                "",
+            ],
+            Self::DroppedInBacklog => [
+                "dropped-in-backlog",
+                "under a large backlog, the application commits records that it never sends",
+                "",
+            ],
+            Self::UnfilteredAborts => [
+                "read-uncommitted",
+                "the consumer asks for read_committed, but its client library does not skip the records of aborted transactions",
+                "",
             ],
             Self::ReadUncommitted => [
                 "read-uncommitted",
                 "the consumer reads the records of aborted transactions",
-                "set isolation.level=read_committed",
+                "give the consumer the isolation level read_committed",
             ],
             Self::OffsetsOutside => [
                 "offsets-outside-transaction",
@@ -157,7 +245,7 @@ impl Cause {
             Self::Zombie => [
                 "zombie",
                 "transactions commit offsets without the group generation, so an evicted member is not fenced",
-                "pass the consumer's current group metadata with the transaction's offsets",
+                "use one transactional id for each input partition, so that its next owner fences the last",
             ],
             Self::NoTransaction => [
                 "no-transaction",
@@ -167,7 +255,7 @@ impl Cause {
             Self::NotFetching => [
                 "not-fetching",
                 "a member keeps its partitions with heartbeats, but has paused them or no longer polls",
-                "resume paused partitions on every path, after a rebalance too; exit if the poll loop ends or blocks",
+                "",
             ],
             Self::Stalled => [
                 "stalled",

@@ -40,8 +40,8 @@ impl Evidence<'_> {
         if self.is_duplicated(id) {
             return Some(Cause::UpstreamDuplicate);
         }
-        if self.bad_input_beside(position).is_some() {
-            return Some(Cause::BadInput);
+        if let Some(fault) = self.bad_input_beside(position) {
+            return Some(Cause::of_bad_input(fault));
         }
         if self.was_started_behind(position) {
             return Some(Cause::NoOffsets);

@@ -5,7 +5,9 @@ mod aggregates;
 mod blame;
 mod cause;
 mod check;
+mod order;
 mod output;
+mod stall;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +15,7 @@ use std::time::Duration;
 
 use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
 
-pub(crate) use self::{advice::Library, cause::Cause};
+pub(crate) use self::{advice::Library, cause::Cause, order::Overtaking};
 use self::{blame::Blame, output::Output};
 use super::{
     Guarantee,
@@ -151,13 +153,15 @@ impl<'a> Evidence<'a> {
                 |write| Story::of_write(self, write),
             ));
             let aborted = self.delivered_aborted_records();
-            findings.extend(finding(
-                Cause::ReadUncommitted,
-                &aborted,
-                "aborted",
-                "delivered",
-                |at| Story::of_record(self, *at),
-            ));
+            let mut fetches = self.history.fetches_since(Duration::ZERO);
+            let cause = if fetches.all(|it| it.is_read_committed) {
+                Cause::UnfilteredAborts
+            } else {
+                Cause::ReadUncommitted
+            };
+            findings.extend(finding(cause, &aborted, "aborted", "delivered", |at| {
+                Story::of_record(self, *at)
+            }));
         }
         let (input, mut doubt) = (self.input_ids(), None);
         for topics in self.outputs {
@@ -177,52 +181,16 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// Reports a hung instance, or else the lag, in preference to the missing records that it causes.
-    fn explain_stall(&self, findings: &mut Vec<Finding>) {
-        let is_compared = self.guarantee.is_some() && !self.outputs.is_empty();
-        let story = Vec::from_iter(self.lag.map(str::to_owned));
-        let missing = findings
-            .extract_if(.., |it| it.cause == Cause::Stalled)
-            .map(|it| it.count)
-            .max();
-        if self.hung.is_empty() && self.lag.is_some() && (missing.is_some() || !is_compared) {
-            let summary = "the application did not finish its input".to_owned();
-            findings.push(Finding {
-                count: missing.unwrap_or(1),
-                suspects: Vec::from_iter(self.faults.iter().rposition(|it| it.has_fired)),
-                ..Finding::new(Cause::Stalled, summary, story)
-            });
-        }
-        findings.extend_from_slice(self.hung);
-        // No fault follows one that the application has not recovered from.
-        if let Some(fault) = self.faults.last().filter(|it| it.entry.name.is_bad_input()) {
-            for finding in findings
-                .iter_mut()
-                .filter(|it| matches!(it.cause, Cause::Stalled | Cause::NotFetching))
-            {
-                finding.cause = Cause::BadInput;
-                if finding.at.is_none() {
-                    finding.story.insert(
-                        0,
-                        format!("{:6.2} s  fault {fault}", fault.time.start.as_secs_f64()),
-                    );
-                }
-            }
-        }
-    }
-
     fn is_duplicated(&self, id: Id) -> bool {
         self.faults.iter().any(|it| it.duplicates.contains(&id))
     }
 
-    /// Returns when bad input began, if a record was committed while the application met it.
-    fn bad_input_beside(&self, (partition, offset): Position<'_>) -> Option<Duration> {
+    /// Returns the bad input that the application met while it committed a record.
+    fn bad_input_beside(&self, (partition, offset): Position<'_>) -> Option<&'a FaultReport> {
         let commits = &self.history.consumed.get(partition)?.commits;
         let commit = commits.iter().find(|it| it.covers(offset))?;
         let mut faults = self.faults.iter().filter(|it| it.entry.name.is_bad_input());
-        faults
-            .find(|it| it.time.contains(&commit.at))
-            .map(|it| it.time.start)
+        faults.find(|it| it.time.contains(&commit.at))
     }
 
     /// Returns the ids that the application must process.

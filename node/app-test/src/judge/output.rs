@@ -3,8 +3,8 @@
 use seedlog_core::sorted::{SortedMap, SortedSet};
 
 use super::{
-    Blame, Cause, Evidence, Finding, Guarantee, Id, Partition, Position, Positions, Story, Symptom,
-    aggregates, finding,
+    Blame, Cause, Evidence, Finding, Guarantee, Id, Position, Positions, Story, Symptom,
+    aggregates, finding, order,
 };
 
 pub(super) struct Output<'a> {
@@ -57,7 +57,7 @@ impl<'a> Output<'a> {
             }
         }
         let order = if evidence.is_ordered {
-            self.judge_order(findings)
+            order::judge(evidence, self.input, &self.ids, blame, findings)
         } else {
             Ok(())
         };
@@ -231,56 +231,5 @@ impl<'a> Output<'a> {
             };
             units.len() > fed || outputs.len() > fed * fan_out
         }
-    }
-
-    /// A key's input must be a subsequence of an output partition, so a replay after a crash is in order.
-    fn judge_order(&self, findings: &mut Vec<Finding>) -> Result<(), String> {
-        let (mut late, mut has_compared) = (Vec::new(), false);
-        for (source, log) in self.evidence.logs_of(self.evidence.inputs) {
-            // By key and output topic.
-            let mut last: SortedMap<(u64, &str), (Id, &Partition, i64)> = SortedMap::new();
-            for (offset, content) in log.committed() {
-                let Some((key, id)) = content.key_hash.zip(content.ids.first()) else {
-                    continue;
-                };
-                // A producer's retry may have fed it twice.
-                let is_retry = self.input[id]
-                    .iter()
-                    .any(|it| it.0 == source && it.1 < offset);
-                let outputs = self
-                    .ids
-                    .get(id)
-                    .filter(|_| !is_retry)
-                    .map_or(&[][..], Vec::as_slice);
-                for occurrences in outputs.chunk_by(|a, b| a.0.topic == b.0.topic) {
-                    let before = last.get(&(key, &*occurrences[0].0.topic)).copied();
-                    has_compared |= before.is_some();
-                    match occurrences
-                        .iter()
-                        .find(|it| before.is_none_or(|before| it.0 == before.1 && it.1 >= before.2))
-                    {
-                        Some((partition, offset)) => {
-                            last.insert((key, &partition.topic), (*id, partition, *offset));
-                        }
-                        None => late.extend(before.map(|before| (*id, (source, offset), before))),
-                    }
-                }
-            }
-        }
-        findings.extend(finding(
-            Cause::Order,
-            &late,
-            "input",
-            "not behind the previous record of the same key",
-            |(id, position, (before, partition, offset))| {
-                Story::of_id(self.evidence, Some(*id), Some(*position), self.topics).ending_with(
-                    &format!(", and the earlier {before} at {partition}@{offset}"),
-                )
-            },
-        ));
-        has_compared.then_some(()).ok_or_else(|| {
-            "no input key reached the output twice, so its order is untested; lower --keys"
-                .to_owned()
-        })
     }
 }

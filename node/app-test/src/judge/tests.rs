@@ -4,7 +4,9 @@ use seedlog_core::sorted::SortedSet;
 
 use super::{
     super::{
+        early_commits::{InputIds, Watch, has_committed_early},
         history::{Commit, CommitKind, Content, Event, Fetch},
+        limits::Limit,
         logs::Stored,
         table::tests::entry_of_sink,
     },
@@ -316,7 +318,7 @@ fn aborted_input_must_not_be_delivered() {
     assert_eq!(case(true).write(&[0, 2, 3]).causes(EOS), []);
     assert_eq!(
         case(true).write(&[0, 1, 2, 3]).causes(EOS),
-        [(Cause::ReadUncommitted, 1)]
+        [(Cause::UnfilteredAborts, 1)]
     );
     let findings = case(false).write(&[0, 1, 2, 3]).judge(EOS).unwrap();
     assert_eq!(
@@ -650,4 +652,128 @@ fn a_gap_between_fetches_without_any_commit_is_a_start_at_the_end() {
         .fetch(3..4, true)
         .write(&[0, 3]);
     assert_eq!(case.causes(ALO), [(Cause::NoOffsets, 2)]);
+}
+
+#[test]
+fn a_duplicate_has_the_fault_that_brought_its_record_again() {
+    let mut case = consumed(Producer::Idempotent, CommitKind::Plain)
+        .fetch(3..4, true)
+        .write(&[0, 1, 2])
+        .send(3, None)
+        .write(&[3, 3]);
+    case.history.writes[3].error = Some(87);
+    case.history.writes[5].at = Duration::from_secs(9);
+    case.input().fetches[1].at = Duration::from_secs(8);
+    case.faults = vec![
+        fault("refuse:DB/1", 3..4),
+        fault("zombie", 6..9),
+        fault("restart", 10..12),
+    ];
+
+    let finding = case.judge(EOS).unwrap().remove(0);
+    assert_eq!(finding.suspects, [1]);
+    let faults = Vec::from_iter(finding.story.iter().filter(|it| it.contains("fault")));
+    assert_eq!(
+        faults,
+        [
+            "  3.00 s  earlier fault: refuse:DB/1",
+            "  6.00 s  fault: zombie"
+        ]
+    );
+}
+
+#[test]
+fn a_reordering_shows_the_failed_send_and_has_a_fix_only_if_one_is_known() {
+    for (producer, error, cause, fix) in [
+        (
+            Producer::Plain,
+            19,
+            Cause::OrderAfterRetry,
+            "set Producer.Idempotent = true",
+        ),
+        (Producer::Idempotent, 19, Cause::OrderDespiteIdempotence, ""),
+        (
+            Producer::Idempotent,
+            87,
+            Cause::OrderAfterResend,
+            "send a key's next record only after the previous one is acknowledged",
+        ),
+    ] {
+        let mut case = consumed(producer, CommitKind::Plain)
+            .write(&[0])
+            .send(1, None)
+            .write(&[2, 1, 3]);
+        (case.is_ordered, case.history.writes[1].error) = (true, Some(error));
+        let finding = case.judge(ALO).unwrap().remove(0);
+        let advice = finding.describe(&[Library::Sarama].into());
+        assert_eq!((finding.cause, advice[0], advice[2]), (cause, "order", fix));
+        assert!(
+            finding.story[1].contains("sent seedlog-0000001")
+                && finding.story[1].contains("returned")
+        );
+        assert!(
+            finding.story[3].contains("sent seedlog-0000001")
+                && finding.story[3].contains("acknowledged")
+        );
+    }
+}
+
+#[test]
+fn a_retried_request_does_not_explain_the_order_within_it() {
+    let mut case = consumed(Producer::Idempotent, CommitKind::Plain)
+        .send(1, None)
+        .send(0, None)
+        .write(&[1, 0, 2, 3]);
+    for (write, seconds) in case.history.writes.iter_mut().zip([0, 0, 1, 1]) {
+        write.at = Duration::from_secs(seconds);
+    }
+    case.is_ordered = true;
+    assert_eq!(case.causes(ALO), [(Cause::Order, 1)]);
+}
+
+#[test]
+fn a_stall_is_blamed_on_a_limit_unless_another_fault_made_the_instance_wait() {
+    for (name, cause) in [
+        ("long-backlog", Cause::SessionTimeout),
+        ("zombie", Cause::Stalled),
+    ] {
+        let mut case = Case::new(Producer::Idempotent)
+            .fetch(0..4, true)
+            .write(&[0, 1, 2]);
+        case.is_drained = false;
+        case.faults.push(fault(name, 1..50));
+        let (limits, silence) = (
+            &mut case.history.limits,
+            Duration::from_secs(2)..Duration::from_secs(41),
+        );
+        limits.declare(Limit::Session, 30_000);
+        limits.check(Limit::Session, 1, silence);
+        assert_eq!(case.causes(ALO), [(cause, 1)]);
+        // With every id in the output, it still repeats them forever.
+        assert_eq!(
+            case.write(&[3]).causes(ALO).is_empty(),
+            cause == Cause::Stalled
+        );
+    }
+}
+
+#[test]
+fn a_commit_is_early_if_it_passes_a_record_that_is_sent_later() {
+    let input: InputIds = (0..4)
+        .map(|id| ((partition("in"), i64::from(id)), Id(id)))
+        .collect();
+    let mut case = Case::new(Producer::Idempotent)
+        .fetch(0..4, true)
+        .write(&[0, 2]);
+    let mut watch = Watch::new(&case.history);
+    case = case.commit(3, CommitKind::Plain);
+    case.input().commits[0].at = Duration::from_millis(1500);
+    assert_eq!(watch.look(&case.history, &input), Some((1, Id(1))));
+    assert_eq!(watch.look(&case.history, &input), None);
+
+    assert!(!has_committed_early(&case.history, &input), "it may filter");
+    case = case.write(&[1]);
+    assert!(has_committed_early(&case.history, &input));
+    case.input().commits[0].kind = CommitKind::Transactional;
+    assert!(!has_committed_early(&case.history, &input));
 }

@@ -15,7 +15,7 @@ use tokio::{
     time,
 };
 
-use super::{Effect, Id, Proxy, Request, Shape};
+use super::{Effect, Id, Proxy, Request, Shape, label::Labeller};
 
 const BUFFER_BYTES: usize = 16 << 10;
 /// A request has ended when its next bytes take longer.
@@ -35,6 +35,10 @@ struct Exchange {
     request: Option<Request>,
     has_ids: bool,
     previous: Option<Shape>,
+    labeller: Labeller,
+    /// Of the latest request, and of the one before.
+    label: Option<String>,
+    previous_label: Option<String>,
 }
 
 /// Why the forwarding ended early.
@@ -119,7 +123,8 @@ impl Connection {
             let bytes = &buffer[..size];
             let answered = self.exchange().on_response_bytes(bytes);
             if let Some((shape, has_ids)) = answered {
-                self.proxy.lock().steps.add(shape, has_ids);
+                let label = self.exchange().full_label();
+                self.proxy.lock().steps.add(shape, has_ids, label);
                 match self
                     .proxy
                     .hit(self.instance, shape.request, Some(shape.has_result))
@@ -142,8 +147,18 @@ impl Exchange {
         if self.request.is_some() {
             return None;
         }
+        self.previous_label = std::mem::replace(&mut self.label, self.labeller.label(bytes));
         self.request = Some(Request::new(bytes, self.previous));
         self.request
+    }
+
+    /// A request without a table or a path, such as a COMMIT, is told from its like by the one before it.
+    fn full_label(&self) -> Option<String> {
+        let label = self.label.as_ref()?;
+        Some(match &self.previous_label {
+            Some(previous) if !label.contains(' ') => format!("{label} after {previous}"),
+            _ => label.clone(),
+        })
     }
 
     /// Returns the exchange that these bytes complete, and whether its request had ids.

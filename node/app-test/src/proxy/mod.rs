@@ -1,9 +1,10 @@
 //! The TCP proxy of `--proxy` and of the schema registry.
 //!
-//! It parses no protocol: an *exchange* is the application's bytes, and the first that the server returns. A *step* is a kind of
+//! It needs to know no protocol: an *exchange* is the application's bytes, and the first that the server returns. A *step* is a kind of
 //! exchange that recurs for each record.
 
 mod connection;
+mod label;
 mod steps;
 #[cfg(test)]
 mod tests;

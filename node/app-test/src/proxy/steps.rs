@@ -52,6 +52,8 @@ struct Seen {
     /// The numbers of its first and its latest exchange.
     first: u64,
     last: u64,
+    /// Of its first exchange.
+    label: Option<String>,
 }
 
 impl Steps {
@@ -59,11 +61,12 @@ impl Steps {
         self.exchanges == 0
     }
 
-    pub(super) fn add(&mut self, shape: Shape, has_ids: bool) {
+    pub(super) fn add(&mut self, shape: Shape, has_ids: bool, label: Option<String>) {
         self.exchanges += 1;
         if self.seen.len() < SHAPES_MAX || self.seen.contains_key(&shape) {
             let seen = self.seen.entry(shape).or_insert_with(|| Seen {
                 first: self.exchanges,
+                label,
                 ..Seen::default()
             });
             seen.count += 1;
@@ -127,6 +130,7 @@ impl Steps {
         let step = |(index, (shape, has_ids)): (usize, &(Shape, bool))| ProxyStep {
             proxy: proxy.to_owned(),
             number: index + 1,
+            label: self.seen[shape].label.clone(),
             is_http: shape.request.is_http,
             has_ids: *has_ids,
             is_main: index == main,

@@ -44,6 +44,7 @@ impl Bench {
             panic!("one step")
         };
         assert!(step.is_http && step.has_ids && step.is_main);
+        assert_eq!(step.label.as_deref(), Some("POST /orders/*"));
         bench
     }
 
@@ -98,6 +99,7 @@ fn a_rare_exchange_with_ids_is_a_step_if_there_is_no_usual_one() {
                 has_result: false,
             },
             has_ids,
+            None,
         );
     }
     assert_eq!(steps.list("DB"), []);

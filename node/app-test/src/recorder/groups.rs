@@ -1,17 +1,37 @@
 //! Records offset commits and group membership.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use seedlog_core::protocol::{ClientRequest, HasTopicId, KafkaString, messages};
+use seedlog_core::protocol::{ClientRequest, ErrorCode, HasTopicId, KafkaString, messages};
 use seedlog_server::faults::OnResponse;
 
 use super::{
     super::{
         history::{Commit, CommitKind, Event},
         incarnation::Member,
+        limits::RejectedCommit,
     },
-    Origin, Recorder,
+    Origin, Recorder, State,
 };
+
+impl State {
+    fn note_rejection(
+        &mut self,
+        origin: Origin,
+        at: Duration,
+        mut codes: impl Iterator<Item = i16>,
+    ) {
+        if let Some(error) = codes.find(|it| *it != 0).and_then(ErrorCode::from_code) {
+            let instance = origin.instance;
+            self.history.limits.on_rejected_commit(RejectedCommit {
+                at,
+                instance,
+                error,
+            });
+            self.events += 1;
+        }
+    }
+}
 
 impl Recorder {
     pub(super) fn on_group(&self, origin: Origin, group: &KafkaString) {
@@ -33,8 +53,9 @@ impl Recorder {
         if let Some(it) = self.lock().sender(origin) {
             it.joining.insert(request.group_id.to_string());
         }
-        self.on_response::<messages::JoinGroupRequestData>(origin, move |state, response, _, _| {
+        self.on_response::<messages::JoinGroupRequestData>(origin, move |state, response, at, _| {
             if response.error_code == 0 {
+                state.on_joined(Origin { at, ..origin }, true);
                 state
                     .history
                     .generations
@@ -110,6 +131,8 @@ impl Recorder {
         self.on_response::<messages::OffsetCommitRequestData>(
             origin,
             move |state, response, at, _| {
+                let results = response.topics.iter().flat_map(|it| &it.partitions);
+                state.note_rejection(origin, at, results.map(|it| it.error_code));
                 for topic in &request.topics {
                     let results = response.topics.iter().filter(|result| {
                         (&result.name, result.topic_id) == (&topic.name, topic.topic_id)
@@ -162,6 +185,8 @@ impl Recorder {
                     .entry(request.producer_id)
                     .or_default()
                     .push(at);
+                let results = response.topics.iter().flat_map(|it| &it.partitions);
+                state.note_rejection(origin, at, results.map(|it| it.error_code));
                 for topic in &request.topics {
                     let results = response.topics.iter().filter(|result| {
                         (&result.name, result.topic_id()) == (&topic.name, topic.topic_id())

@@ -1,6 +1,7 @@
 //! Builds the history from the requests on the instances' listeners.
 
 mod groups;
+mod overruns;
 mod share;
 
 use std::{
@@ -406,6 +407,7 @@ impl Observer for Recorder {
     ) -> Option<OnResponse> {
         let (origin, api, body) = self.decode(broker, listener, frame)?;
         self.lock().on_request(origin, api);
+        self.lock().watch_limits(origin, &body);
         Some(match body {
             RequestBody::Produce(request) => self.on_produce(origin, &request),
             RequestBody::Fetch(request) => self.on_fetch(origin, &request),

@@ -5,7 +5,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use seedlog_core::sorted::{SortedMap, SortedSet};
 
 use super::{
-    super::{brokers, history::History, logs},
+    super::{
+        brokers,
+        history::{History, Partition},
+        logs,
+    },
     POLL_INTERVAL, Result, Run, SHORT_TIMEOUT,
 };
 
@@ -111,6 +115,22 @@ impl Run<'_> {
             }
         }
         None
+    }
+
+    /// Returns how many input records below these ends the readers have yet to commit.
+    pub(crate) async fn uncommitted_input(&self, ends: &SortedMap<Partition, i64>) -> i64 {
+        let mut count = 0;
+        for topic in self.args.workload.input_topics() {
+            for (_, offsets) in self.offsets(&topic).await {
+                for (partition, end) in ends.iter().filter(|(it, _)| *it.topic == topic) {
+                    count += end
+                        - offsets
+                            .get(&partition.index)
+                            .map_or(0, |it| (*it).clamp(0, *end));
+                }
+            }
+        }
+        count
     }
 
     /// Returns the offsets of each group that reads a topic, or the fetch offsets if none does.

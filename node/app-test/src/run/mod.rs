@@ -2,6 +2,7 @@
 
 mod check;
 mod drain;
+mod estimate;
 mod observe;
 mod owners;
 mod recovery;
@@ -29,12 +30,14 @@ use tokio::{net::TcpListener, task::JoinSet, time};
 use super::{
     TestArgs,
     activity::Activity,
+    backlog::Sizing,
     brokers::listener,
     exercised::Exercised,
     feeder::{Feeder, Load},
     history::{Event, History},
     incarnation::Member,
     instances::{Directory, Instance, Process, tail},
+    machine::MachineLoad,
     plan::Coverage,
     proxy::Proxy,
     recorder::Recorder,
@@ -69,7 +72,7 @@ pub(crate) struct Run<'a> {
     pub(crate) proxies: SortedMap<String, Arc<Proxy>>,
     wait: Option<Wait>,
     client: Client,
-    admin: Admin,
+    pub(crate) admin: Admin,
     pub(crate) cluster: Cluster,
     directory: Directory,
     faults: Vec<FaultReport>,
@@ -79,6 +82,7 @@ pub(crate) struct Run<'a> {
     ended: Vec<(u16, Weak<()>)>,
     tasks: JoinSet<()>,
     last_progress: Cell<Duration>,
+    machine: MachineLoad,
 }
 
 /// Fails only if the cluster or the topics cannot be set up.
@@ -111,11 +115,9 @@ pub(crate) async fn run(args: &TestArgs, seed: u64, earlier: &Coverage) -> Resul
         recorder.read(|history| Activity::of(history, args, seconds, &run.input.load.backlogs()));
     let exercised =
         recorder.read(|it| Exercised::new(it, &faults, run.timing, args.workload.output_topics()));
-    let has_passed = outcome
-        .as_ref()
-        .is_ok_and(|(findings, _)| findings.is_empty());
+    let has_passed = outcome.as_ref().is_ok_and(|it| it.findings.is_empty());
     let directory = (!has_passed || args.reports.keep).then(|| directory.keep());
-    let ((findings, totals), reason) = outcome.map_or_else(
+    let (judged, reason) = outcome.map_or_else(
         |reason| (Default::default(), Some(reason)),
         |judged| (judged, None),
     );
@@ -132,8 +134,9 @@ pub(crate) async fn run(args: &TestArgs, seed: u64, earlier: &Coverage) -> Resul
         libraries: recorder.read(|it| it.libraries.clone()),
         seconds,
         reason,
-        findings,
-        totals,
+        findings: judged.findings,
+        totals: judged.totals,
+        input_ids: judged.input_ids,
         faults,
         activity,
         exits: last_exits,
@@ -193,11 +196,18 @@ impl<'a> Run<'a> {
             ended: Vec::new(),
             tasks,
             last_progress: Cell::default(),
+            machine: MachineLoad::default(),
         })
     }
 
     pub(crate) fn now(&self) -> Duration {
         self.recorder.now()
+    }
+
+    pub(crate) fn sizing(&self) -> Sizing {
+        let record_bytes = self.input.template.text_bytes();
+        self.recorder
+            .read(|it| Sizing::new(it, &self.timing, self.args, record_bytes))
     }
 
     pub(crate) fn progress(&self, what: impl Display) {

@@ -117,19 +117,16 @@ async fn measure_work(run: &mut Run<'_>, mut rate: f64) -> Result<()> {
     run.input.load.set_burst(0);
     run.timing.work = run.recorder.read(|it| burst.work(it));
     // A later stage may be much slower than the first.
-    let has_stages = |it: &History| {
-        it.writes
-            .iter()
-            .any(|write| it.consumed.contains_key(&write.partition))
-    };
-    run.timing.burst = bounded(match run.timing.work {
-        Some(work) if !run.recorder.read(has_stages) => {
+    let ids_while_busy = match run.timing.work {
+        Some(work) if !run.recorder.read(History::has_stages) => {
             f64::from(run.args.instances) * BUSY.div_duration_f64(work)
         }
         None if !run.recorder.read(History::shows_progress) => {
             BUSY.as_secs_f64() * f64::from(workload.rate)
         }
         _ => f64::from(ids) * BUSY.div_duration_f64(run.now() - burst.at),
-    });
+    };
+    run.timing.burst = bounded(ids_while_busy);
+    run.timing.time_per_id = BUSY.div_f64(ids_while_busy);
     Ok(())
 }

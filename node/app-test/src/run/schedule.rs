@@ -1,7 +1,5 @@
 //! Takes the application through the plan, and finds the faults that should have fired.
 
-use std::time::Duration;
-
 use super::{
     super::{
         history::History,
@@ -11,6 +9,7 @@ use super::{
         untried::Untried,
     },
     Result, Run,
+    estimate::Estimate,
 };
 use crate::{plan, table};
 
@@ -20,31 +19,25 @@ impl Run<'_> {
         if !self.start(seed).await? {
             return Ok(false);
         }
+        let restart = self.faults.first().map(|it| self.now() - it.time.end);
         super::observe::observe(self).await?;
-        let (began, mut estimated) = (self.now(), Duration::ZERO);
+        let mut estimate = Estimate::new(self.timing.period(), restart.unwrap_or_default());
         loop {
             // The table grows when a fault makes the application do something new, such as writing a dead letter.
             let plan = self.remaining(plan::choose(&self.table(), self.args, seed, earlier));
             let Some(next) = plan.first() else { break };
-            let cost = |entry: &Entry| entry.cost(self.args.patience());
-            // The first faults say little about the pace.
-            let prior = Duration::from_secs(30);
-            let pace = (self.now() - began + prior).div_duration_f64(estimated + prior);
             self.progress(format_args!(
                 "fault {} of {}, about {} s left: {}",
                 self.faults.len() + 1,
                 self.faults.len() + plan.len(),
-                plan.iter()
-                    .map(cost)
-                    .sum::<Duration>()
-                    .mul_f64(pace)
-                    .as_secs(),
+                estimate.seconds_left(self, &plan),
                 next.name
             ));
-            estimated += cost(next);
+            let began = self.now();
             if !self.inject(next, seed, false).await? {
                 return Ok(false);
             }
+            estimate.add(next, self.now() - began);
         }
         let missed = self.faults.extract_if(.., |it| {
             it.is_required && !it.has_fired && it.entry != FIRST_KILL
@@ -72,8 +65,7 @@ impl Run<'_> {
 
     /// Starts the application. There is only one first commit, so its fault is part of the start.
     async fn start(&mut self, seed: u64) -> Result<bool> {
-        let only = &self.args.faults.only;
-        if self.args.skips(&FIRST_KILL) || !only.is_empty() && !only.contains(&FIRST_KILL.name) {
+        if !self.args.allows(Incident::KillBeforeFirstCommit) {
             return self.await_start(|_| false).await.map(|()| true);
         }
         let has_recovered = self.inject(&FIRST_KILL, seed, false).await?;
@@ -84,9 +76,10 @@ impl Run<'_> {
 
     fn table(&self) -> Vec<Entry> {
         let steps = self.proxies.values().flat_map(|it| it.steps()).collect();
-        let profile = self
-            .recorder
-            .read(|it| Profile::new(it, &self.timing, steps, self.args));
+        let profile = self.recorder.read(|history| {
+            let profile = |ids: &_| Profile::new(history, &self.timing, steps, ids, self.args);
+            self.input.load.with_ids(profile)
+        });
         table::build(&profile, self.args)
     }
 
@@ -125,7 +118,9 @@ impl Run<'_> {
                     || cell.call.is_at_start()
                     || cell.outcome == Outcome::Rebalance
             }
-            Kind::Incident(incident) => *incident == Incident::KillUnderBacklog,
+            Kind::Incident(incident) => {
+                matches!(incident, Incident::KillUnderBacklog | Incident::LongBacklog)
+            }
         };
         if may_hide_a_hang && !self.await_recovery(true).await? {
             return Ok(false);
@@ -156,11 +151,17 @@ impl Run<'_> {
             coverage.add(&entry.name, false);
         }
         coverage.wrap_around(&table, self.args);
+
         let untried = Untried::new(&table, &coverage, &self.faults).with_load(
             self.args,
             &self.timing,
             self.input.load.rate(),
+            self.machine.busy_percent(),
         );
+        let sizing = self.sizing();
+        let untried = self
+            .recorder
+            .read(|it| untried.with_backlog(it, &self.faults, &sizing));
         (coverage, untried)
     }
 

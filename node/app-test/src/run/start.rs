@@ -20,6 +20,7 @@ use super::{
         feeder::Feeder,
         history::History,
         instances::{Directory, Exits},
+        machine::{CpuTime, MachineLoad},
         proxy::Proxy,
         table::REGISTRY,
     },
@@ -83,7 +84,9 @@ impl<'a> Run<'a> {
             let mut run = Self::set_up(args)
                 .await
                 .map_err(|error| error.to_string())?;
+            let quiet_since = CpuTime::now();
             time::sleep(RECONNECT_TIME).await;
+            run.machine = MachineLoad::new(quiet_since);
             if run.recorder.read(|it| it.connected.is_empty()) {
                 return Ok(run);
             }

@@ -30,13 +30,16 @@ pub(super) struct Ending {
     hung: Vec<Finding>,
 }
 
+#[derive(Default)]
+pub(super) struct Judged {
+    pub(super) findings: Vec<Finding>,
+    /// A line of text.
+    pub(super) totals: String,
+    pub(super) input_ids: usize,
+}
+
 impl Run<'_> {
-    /// Returns the findings, and a line of totals.
-    pub(super) async fn execute(
-        &mut self,
-        seed: u64,
-        earlier: &Coverage,
-    ) -> Result<(Vec<Finding>, String)> {
+    pub(super) async fn execute(&mut self, seed: u64, earlier: &Coverage) -> Result<Judged> {
         let has_recovered = self.inject_faults(seed, earlier).await?;
         let mut ending = self.end_input(has_recovered).await?;
         let Judgement {
@@ -68,14 +71,19 @@ impl Run<'_> {
         {
             totals += &format!("; nothing went to {topic:?}, so that path is untested");
         }
+        let judged = Judged {
+            findings,
+            totals,
+            input_ids: input_ids.len(),
+        };
         match doubt {
-            _ if !findings.is_empty() => Ok((findings, totals)),
+            _ if !judged.findings.is_empty() => Ok(judged),
             Some(reason) => Err(reason),
             None if !has_recovered => Err(format!(
                 "the application did not work again within {} s of a fault, so the other faults were skipped",
                 self.args.timeout
             )),
-            None => self.check_coverage(earlier).map(|()| (findings, totals)),
+            None => self.check_coverage(earlier).map(|()| judged),
         }
     }
 

@@ -27,6 +27,16 @@ impl Scenario<'_, '_> {
         self.await_recovery().await
     }
 
+    /// Gives each instance input on every broker. KafkaJS keeps sending heartbeats as long as one broker has none for it.
+    pub(super) async fn spread_input(&mut self) -> Result<bool> {
+        for topic in self.run.args.workload.input_topics() {
+            let bootstrap = brokers::bootstrap(&self.run.cluster);
+            let result = brokers::prefer_leaders_in_turn(bootstrap, &self.run.admin, &topic).await;
+            result.map_err(|error| format!("cannot spread the leaders of {topic:?}: {error}"))?;
+        }
+        self.spread_leaders().await
+    }
+
     pub(super) async fn fail_over(&mut self, trap: &Trap) -> Result<String> {
         let broker = trap
             .broker(self.run, self.victim)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::RngExt;
-use seedlog_core::sorted::StableSort;
+use seedlog_core::sorted::{SortedMap, StableSort};
 
 use super::{
     super::{
@@ -11,7 +11,7 @@ use super::{
         table::{Call, Cell, Outcome},
     },
     Detail, History, REACTION_TIME, Result, SHORT_TIMEOUT, Scenario,
-    trap::{Moment, Trap, describe},
+    trap::{Moment, Trap, describe, describe_hits},
 };
 
 /// Time for another instance to finish a record, and for a third party to poll its result.
@@ -92,13 +92,16 @@ impl Scenario<'_, '_> {
 
     /// Nothing is killed before the application has committed: that would hide a swallowed error.
     async fn let_go_on(&mut self, cell: &Cell, trap: &Trap, call: &str) -> Result<String> {
-        let mut length = match cell.outcome {
+        let length = match cell.outcome {
             _ if cell.is_long => self.outlast().await?,
             Outcome::Delay => self.last_for(REQUEST_DELAY).await?,
             Outcome::DelayResponse => self.last_for(RESPONSE_DELAY).await?,
             _ => String::new(),
         };
         self.finish(trap).await?;
+        let mut hits = SortedMap::new();
+        trap.count_hits(self.run, self.victim, &mut hits);
+
         if cell.has_two_rounds() && self.await_recovery().await? {
             let (first, is_step) = (self.start, matches!(cell.call, Call::Step(_)));
             let moment = Moment {
@@ -109,22 +112,25 @@ impl Scenario<'_, '_> {
                     .random_range(2..=if is_step { 6 } else { 3 }),
             };
             if let Some(trap) = self.catch(cell, moment).await? {
-                length = format!(", and then one of instance {}", self.victim);
                 self.finish(&trap).await?;
+                trap.count_hits(self.run, self.victim, &mut hits);
             }
             self.start = first;
         }
-        let count = if cell.is_long { "each" } else { "one" };
+
+        let calls = if cell.is_long {
+            format!("each {call}{length}")
+        } else {
+            describe_hits(&cell.call, &hits)
+        };
         Ok(match (cell.outcome, &cell.call) {
-            (Outcome::Reject, Call::Produce(_)) => {
-                format!("rejected with INVALID_RECORD {count} {call}{length}")
-            }
-            (Outcome::Reject, _) => format!("rejected with status 503 {count} {call}{length}"),
+            (Outcome::Reject, Call::Produce(_)) => format!("returned INVALID_RECORD to {calls}"),
+            (Outcome::Reject, _) => format!("returned status 503 to {calls}"),
             (Outcome::Refuse, Call::Produce(_)) => {
-                format!("refused with NOT_ENOUGH_REPLICAS {count} {call}{length}")
+                format!("returned NOT_ENOUGH_REPLICAS to {calls}")
             }
-            (Outcome::Refuse, _) => format!("closed the connection before {count} {call}{length}"),
-            (Outcome::LoseResponse, _) => format!("dropped the response to {count} {call}{length}"),
+            (Outcome::Refuse, _) => format!("closed the connection before {calls}"),
+            (Outcome::LoseResponse, _) => format!("dropped the response to {calls}"),
             (Outcome::Delay, _) => format!("delayed the {call}{length}"),
             _ => format!("delayed the response to the {call}{length}"),
         })

@@ -2,7 +2,9 @@
 
 mod brokers;
 mod calls;
+mod early_commit;
 mod input;
+mod long_backlog;
 mod processes;
 mod trap;
 
@@ -112,6 +114,8 @@ impl Scenario<'_, '_> {
         match incident {
             Incident::KillBeforeFirstCommit => self.kill_before_first_commit().await,
             Incident::KillUnderBacklog => self.kill_under_backlog().await,
+            Incident::KillAtEarlyCommit => self.kill_at_early_commit().await,
+            Incident::LongBacklog => self.long_backlog().await,
             Incident::AbortedInput => self.aborted_input().await,
             Incident::BadInput(kind) => self.bad_input(kind).await,
             Incident::BrokerKill => self.on_broker(Action::Kill, "killed", REACTION_TIME).await,

@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use seedlog_core::sorted::SortedMap;
+
 use super::{
     super::{
         proxy::{Aim, Effect, Proxy},
@@ -39,6 +41,19 @@ impl Trap {
                 let mut instances = history.fetches_since(*since).map(|it| it.instance);
                 instances.find(|it| it == instance)
             }),
+        }
+    }
+
+    /// Adds the calls of each instance that it has hit. Before the victim is known, it may hit others too.
+    pub(super) fn count_hits(&self, run: &Run<'_>, victim: u16, hits: &mut SortedMap<u16, u64>) {
+        let Self::Brokers(faults) = self else {
+            *hits.entry(victim).or_default() += 1;
+            return;
+        };
+        for (instance, fault) in faults {
+            if let count @ 1.. = run.cluster.hits(*fault) {
+                *hits.entry(*instance).or_default() += count;
+            }
         }
     }
 
@@ -109,8 +124,8 @@ impl Scenario<'_, '_> {
         Ok(Some(trap))
     }
 
-    /// Holds every Fetch while records arrive, so that the next poll spans the partitions. Returns those holds.
-    async fn build_backlog(&mut self, records: u32) -> Result<Vec<FaultId>> {
+    /// Holds every Fetch, and returns those holds.
+    pub(super) async fn hold_fetches(&mut self) -> Result<Vec<FaultId>> {
         let instances = 1..=self.run.args.instances;
         let gates = Vec::from_iter(instances.flat_map(|instance| {
             let hold = Fault::new(Action::HoldRequest).listener(listener(instance));
@@ -118,6 +133,12 @@ impl Scenario<'_, '_> {
         }));
         // The fetches that wait at the brokers end with these records, and the application finishes them.
         self.run.sleep(REACTION_TIME / 4).await?;
+        Ok(gates)
+    }
+
+    /// Holds every Fetch while records arrive, so that the next poll spans the partitions. Returns those holds.
+    async fn build_backlog(&mut self, records: u32) -> Result<Vec<FaultId>> {
+        let gates = self.hold_fetches().await?;
         self.run.input.load.set_burst(records);
         self.run
             .wait(REACTION_TIME, |run| !run.input.load.is_bursting())
@@ -272,10 +293,30 @@ fn at_brokers(cell: &Cell) -> Fault {
 
 /// Names a call in a sentence.
 pub(super) fn describe(call: &Call) -> String {
+    describe_as(call, "request")
+}
+
+/// Names the calls that a fault has hit, as in `2 Produce requests of instance 1 and 1 of instance 2`.
+pub(super) fn describe_hits(call: &Call, hits: &SortedMap<u16, u64>) -> String {
+    let counts = hits.iter().enumerate().map(|(index, (instance, count))| {
+        let what = match (index, count) {
+            (0, 1) => describe(call) + " ",
+            (0, _) => describe_as(call, "requests") + " ",
+            _ => String::new(),
+        };
+        format!("{count} {what}of instance {instance}")
+    });
+    Vec::from_iter(counts).join(" and ")
+}
+
+fn describe_as(call: &Call, noun: &str) -> String {
     match call {
-        Call::Produce(None) => "Produce".to_owned(),
-        Call::Produce(Some(topic)) => format!("Produce to {topic:?}"),
-        Call::Api(api, _) => (*api).to_owned(),
-        Call::Step(_) => format!("request {call}"),
+        Call::Produce(None) => format!("Produce {noun}"),
+        Call::Produce(Some(topic)) => format!("Produce {noun} to {topic:?}"),
+        Call::Api(api, _) => format!("{api} {noun}"),
+        Call::Step(step) => match &step.label {
+            Some(label) => format!("{noun} {call} ({label})"),
+            None => format!("{noun} {call}"),
+        },
     }
 }

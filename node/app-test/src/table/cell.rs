@@ -63,6 +63,8 @@ pub(crate) struct ProxyStep {
     pub(crate) proxy: String,
     /// From 1, in the order of first appearance.
     pub(crate) number: usize,
+    /// What its requests say, if the protocol is known.
+    pub(crate) label: Option<String>,
     pub(crate) is_http: bool,
     /// Its requests carry input ids.
     pub(crate) has_ids: bool,

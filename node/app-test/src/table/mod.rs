@@ -77,6 +77,10 @@ impl Entry {
         }
     }
 
+    pub(crate) fn is(&self, incident: Incident) -> bool {
+        self.kind == Kind::Incident(incident)
+    }
+
     pub(crate) fn has_own_name(&self) -> bool {
         self.names().any(|it| it != self.name)
     }
@@ -108,7 +112,7 @@ impl Entry {
 }
 
 pub(crate) fn build(app: &Profile, args: &TestArgs) -> Vec<Entry> {
-    let incidents = Incident::ALL.into_iter().filter(|it| it.applies(args));
+    let incidents = Incident::ALL.into_iter().filter(|it| it.applies(app, args));
     let mut entries = Vec::from_iter(incidents.map(Entry::of_incident));
     for call in app.calls() {
         for outcome in Outcome::ALL {

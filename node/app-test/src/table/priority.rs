@@ -22,7 +22,9 @@ pub(crate) enum Priority {
 
 pub(super) const fn of_incident(incident: Incident) -> Priority {
     match incident {
-        Incident::AbortedInput | Incident::BadInput(_) => Priority::Highest,
+        Incident::AbortedInput | Incident::BadInput(_) | Incident::KillAtEarlyCommit => {
+            Priority::Highest
+        }
         _ => Priority::Usual,
     }
 }
@@ -153,7 +155,7 @@ impl Entry {
             Kind::Cell(cell) => cell,
             Kind::Incident(incident) => {
                 return Duration::from_secs(match incident {
-                    Incident::KillUnderBacklog => 18,
+                    Incident::KillUnderBacklog | Incident::LongBacklog => 18,
                     Incident::AbortedInput | Incident::BadInput(_) => 3,
                     _ => 6,
                 });

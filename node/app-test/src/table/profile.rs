@@ -7,6 +7,7 @@ use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
 use super::{
     super::{
         TestArgs,
+        early_commits::{InputIds, has_committed_early},
         history::{History, Producer},
         timing::Timing,
     },
@@ -27,6 +28,9 @@ pub(crate) struct Profile {
     pub(super) has_plain_producer: bool,
     pub(super) is_transactional: bool,
     pub(super) uses_groups: bool,
+    pub(super) shows_progress: bool,
+    /// It has committed past a record whose output came later.
+    pub(super) commits_early: bool,
     /// The API that commits its offsets.
     pub(super) commit: Option<&'static str>,
     pub(super) apis: SortedSet<&'static str>,
@@ -38,6 +42,7 @@ impl Profile {
         history: &History,
         timing: &Timing,
         steps: Vec<ProxyStep>,
+        input: &InputIds,
         args: &TestArgs,
     ) -> Self {
         let mut commits = history.commits_since(Duration::ZERO);
@@ -56,6 +61,8 @@ impl Profile {
             has_plain_producer: writes().any(|it| it.producer == Producer::Plain),
             is_transactional: history.is_transactional(),
             uses_groups: history.uses_groups,
+            shows_progress: history.shows_progress(),
+            commits_early: has_committed_early(history, input),
             commit,
             apis: history.apis.clone(),
             steps,

@@ -4,7 +4,7 @@ use seedlog_core::sorted::SortedSet;
 use super::{super::plan::Coverage, *};
 use crate::plan;
 
-fn args(options: &str) -> TestArgs {
+pub(crate) fn args(options: &str) -> TestArgs {
     let words = format!("test --input in --output out {options} -- app");
     let matches = TestArgs::augment_args(clap::Command::new("test"))
         .get_matches_from(words.split_whitespace());
@@ -17,6 +17,7 @@ fn copier() -> Profile {
         regular_topics: ["out".to_owned()].into(),
         writes_regularly: true,
         uses_groups: true,
+        shows_progress: true,
         commit: Some("OffsetCommit"),
         apis: ["Produce", "Fetch", "OffsetCommit", "Heartbeat", "JoinGroup"].into(),
         ..Profile::default()
@@ -27,6 +28,7 @@ fn sink() -> Profile {
     let step = |number| ProxyStep {
         proxy: "DB".to_owned(),
         number,
+        label: None,
         is_http: false,
         has_ids: number == 2,
         is_main: number == 2,
@@ -158,7 +160,45 @@ fn skipping_a_lost_response_skips_it_at_each_topic() {
 fn a_seed_orders_the_faults_within_their_priority() {
     let plan = |seed| chosen(&sink(), "", seed, &Coverage::default());
     assert!(plan(1) == plan(1) && plan(1) != plan(2));
-    assert!(plan(1).is_sorted_by_key(|it| it.priority));
+    assert!(
+        plan(1)
+            .split_last()
+            .unwrap()
+            .1
+            .is_sorted_by_key(|it| it.priority)
+    );
+}
+
+#[test]
+fn the_long_backlog_comes_last_and_with_quick_only_on_request() {
+    for (options, is_last) in [
+        ("", true),
+        ("--quick", false),
+        ("--quick --backlog 9", true),
+    ] {
+        let names = cells(&copier(), options);
+        let position = names.iter().position(|it| it == "long-backlog");
+        assert_eq!(position, is_last.then_some(names.len() - 1), "{options}");
+    }
+    assert!(args("--backlog 9 --skip long-backlog").validate().is_err());
+    assert!(args("--backlog 9 --only restart").validate().is_err());
+}
+
+#[test]
+fn an_early_commit_brings_its_kill_into_a_quick_run() {
+    for commits_early in [false, true] {
+        let names = cells(
+            &Profile {
+                commits_early,
+                ..copier()
+            },
+            "--quick",
+        );
+        assert_eq!(
+            names.contains(&"kill-at-early-commit".to_owned()),
+            commits_early
+        );
+    }
 }
 
 #[test]

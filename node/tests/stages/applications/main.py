@@ -90,6 +90,9 @@ AIMED: dict[str, tuple[str | None, str]] = {
     "refused-call": (f"--input in {API} --check '{STORED}' -- python handlers.py refused-call", "was refused"),
     "delivery-timeout": (f"{COPIES} -- python handlers.py delivery-timeout", "ignored-delivery-error"),
     "partial-rewind": (f"{COPIES} -- python handlers.py partial-rewind", "skipped-after-error"),
+    "session-timeout": (f"{COPIES} -- node shapes.js session-timeout", "session-timeout"),
+    "poll-interval": (f"{COPIES} -- python backlogs.py poll-interval", "poll-interval"),
+    "transaction-timeout": (f"{' '.join(EXACTLY_ONCE)} -- python backlogs.py transaction-timeout", "transaction-timeout"),
     "overtaken": (f"{COPIES} {API} -- python handlers.py overtaken", "unknown"),
 }
 # Bugs whose cause the brokers can see: the options, and that cause.
@@ -142,7 +145,7 @@ def judge(work: Path, options: list[str], command: list[str], seed: int = 1) -> 
 
 
 def judge_script(work: Path, script: str, seed: int, is_buggy: bool, **environment: str) -> Report:
-    python = [f"../../clients/python/{name}.py" for name in ("shapes", "handlers", "reported")]
+    python = [f"../../clients/python/{name}.py" for name in ("shapes", "handlers", "backlogs", "reported")]
     for file in (*python, "../../clients/js/shapes.js", "invoices.py", "order.avsc"):
         shutil.copy(HERE / file, work)
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -280,6 +283,18 @@ def later_runs_take_the_untried_faults(work: Path) -> None:
     assert (Path(report["runs"][0]["directory"]) / "instance-1.log").exists()
 
 
+def early_commit_gets_its_kill(work: Path) -> None:
+    script = f"seedlog test --only kill-at-early-commit --settle 10 {REPORTED['worker_pool']} -- python reported.py worker_pool"
+    expect(judge_script(work, script, 1, is_buggy=True), "violated", "commit-past-unfinished")
+
+
+def pass_has_three_lines(work: Path) -> None:
+    command = [SEEDLOG, "test", *AT_LEAST_ONCE, "--only", "long-backlog", "--backlog", "3000"]
+    held, under, advice = succeeds(work, [*command, "--", *CORRECT]).splitlines()
+    assert held.startswith("PASSED: all ") and under.endswith("a backlog of 3000 records") and "maximum poll interval of 300 s" in advice
+    assert "\nleft:   " in succeeds(work, [*command, "--details", "--", *CORRECT])
+
+
 def duplicates_get_no_time(work: Path) -> None:
     check = 'sed 9p "$SEEDLOG_INPUT_IDS.first" | diff "$SEEDLOG_INPUT_IDS" -'
     keep_list = '[ -e "$SEEDLOG_INPUT_IDS.first" ] || cp "$SEEDLOG_INPUT_IDS" "$SEEDLOG_INPUT_IDS.first"'
@@ -399,7 +414,7 @@ def violation_in_junit_and_timeline(work: Path) -> None:
 
 def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
     for name in AIMED:
-        for seed in (1, 2, 3):
+        for seed in range(1, min(seeds, 3) + 1):
             yield f"aimed-{name}-buggy-{seed}", partial(judge_aimed, name, seed, True)
             yield f"aimed-{name}-correct-{seed}", partial(judge_aimed, name, seed, False)
     for name in EXPLAINED:
@@ -431,6 +446,8 @@ def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
     yield "command-two-runs", two_runs_are_two_junit_cases
     yield "command-explores", exploration_takes_new_seeds_until_one_fails
     yield "command-untried", later_runs_take_the_untried_faults
+    yield "command-early-commit", early_commit_gets_its_kill
+    yield "command-three-lines", pass_has_three_lines
     yield "command-duplicates-in-check", duplicates_get_no_time
     yield "command-timeline", violation_in_junit_and_timeline
     for seed in range(1, seeds + 1):
@@ -459,7 +476,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("words", nargs="*", help="run the cases whose name contains one of these (default: all)")
     parser.add_argument("--jobs", type=int, default=4, help="cases that run at once (default: 4)")
-    parser.add_argument("--seeds", type=int, default=10, help="seeds for each correct form (default: 10)")
+    parser.add_argument("--seeds", type=int, default=10, help="seeds for each correct form, and up to 3 of them for each aimed bug (default: 10)")
     arguments = parser.parse_args()
     cases = {name: case for name, case in all_cases(arguments.seeds) if any(word in name for word in arguments.words or [""])}
     if not cases:
