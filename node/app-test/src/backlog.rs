@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use seedlog_core::sorted::StableSort;
+use seedlog_core::sorted::{SortedSet, StableSort};
 use serde_json::{Value, json};
 
 use super::{TestArgs, history::History, judge::Library, limits::Limit, timing::Timing};
@@ -27,6 +27,7 @@ pub(crate) struct Need {
     records: u32,
     /// How long the application takes for it.
     time: Duration,
+    is_input_slow: bool,
 }
 
 impl Need {
@@ -43,6 +44,9 @@ impl fmt::Display for Need {
             f,
             "a backlog of {records} records, which outlasts its {limit} of {timeout} s; "
         )?;
+        if self.is_input_slow {
+            return f.write_str("lower that timeout to try it");
+        }
         if records > RECORDS_MAX {
             return write!(
                 f,
@@ -74,17 +78,16 @@ impl Sizing {
         record_bytes: usize,
     ) -> Self {
         let workload = &args.workload;
-        let partitions = history.of_topics(&workload.input_topics()).count();
-        let partitions = (partitions / workload.inputs.len().max(1)).max(1) as u32;
-        let libraries = Vec::from_iter(history.libraries.iter().copied());
+        let (partitions, workers) = (partitions(history, args), workers(history, args));
+
         // An application that lags may not have reached the burst by which its work is measured.
-        let overall = timing.time_per_id * u32::from(args.instances);
+        let overall = timing.time_per_id * workers;
         let work = timing
             .work
             .or_else(|| history.shows_progress().then_some(overall));
 
         let mut needs = Vec::from_iter(history.limits.declared().filter_map(|(limit, timeout)| {
-            let batches = batches(limit, &libraries, partitions, args.instances.into())?;
+            let batches = batches(limit, &history.libraries, partitions, workers)?;
             let exact = f64::from(batches) * timeout.div_duration_f64(work?);
             let records = round_up(exact * MARGIN);
             (f64::from(timing.backlog) < exact).then(|| Need {
@@ -92,6 +95,7 @@ impl Sizing {
                 timeout,
                 records,
                 time: timing.time_per_id.saturating_mul(records),
+                is_input_slow: timing.is_input_slow,
             })
         }));
         needs.stable_sort_by_key(|it| it.records);
@@ -137,16 +141,38 @@ impl Sizing {
 
 /// Returns into how many batches the application divides a backlog, each of which must outlast the limit; `None` if no batch can
 /// make it exceed that limit.
-fn batches(limit: Limit, libraries: &[Library], partitions: u32, instances: u32) -> Option<u32> {
-    let may = |has: fn(Library) -> bool| libraries.is_empty() || libraries.iter().copied().any(has);
-    let per_instance = instances.min(partitions);
+fn batches(
+    limit: Limit,
+    libraries: &SortedSet<Library>,
+    partitions: u32,
+    workers: u32,
+) -> Option<u32> {
     match limit {
         // Such a client can send a heartbeat between the records of two partitions.
-        Limit::Session => may(Library::shares_its_thread).then_some(partitions),
-        Limit::PollInterval => may(Library::limits_its_polls).then_some(per_instance),
+        Limit::Session => {
+            Library::any_may(libraries, Library::shares_its_thread).then_some(partitions)
+        }
+        Limit::PollInterval => {
+            Library::any_may(libraries, Library::limits_its_polls).then_some(workers)
+        }
         Limit::Transaction if libraries.contains(&Library::KafkaJs) => Some(partitions),
-        Limit::Transaction => Some(per_instance),
+        Limit::Transaction => Some(workers),
     }
+}
+
+/// Returns the partitions among which the ids are divided. Each repeated --input gets every id.
+fn partitions(history: &History, args: &TestArgs) -> u32 {
+    let workload = &args.workload;
+    let read = history.of_topics(&workload.input_topics()).count();
+    match read.checked_div(workload.inputs.len()) {
+        Some(count) => count.max(1) as u32,
+        None => workload.partitions.unsigned_abs(),
+    }
+}
+
+/// Returns the instances that get a partition.
+pub(crate) fn workers(history: &History, args: &TestArgs) -> u32 {
+    partitions(history, args).min(args.instances.into())
 }
 
 /// Keeps two significant digits, since the figure is an estimate that users retype.

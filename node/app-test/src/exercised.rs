@@ -77,6 +77,10 @@ impl Exercised {
         self.timing.backlog
     }
 
+    pub(crate) const fn was_input_slow(&self) -> bool {
+        self.timing.is_input_slow
+    }
+
     /// Returns the outputs that got no record.
     pub(crate) fn unwritten_topics(&self) -> impl Iterator<Item = &String> {
         let unwritten = self

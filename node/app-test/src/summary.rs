@@ -9,16 +9,15 @@ use super::{
     table::{Incident, Kind, Outcome},
 };
 
-/// `runs` have all passed. The last one knows what they have left untried.
+/// `runs` have all passed.
 pub(crate) fn lines(args: &TestArgs, runs: &[RunReport]) -> [String; 3] {
-    let last = runs.last().expect("--runs is at least 1");
     [
         format!(
             "PASSED: {}",
             held(args, runs.iter().map(|it| it.input_ids).sum())
         ),
         format!("under:  {}", conditions(args, runs)),
-        format!("next:   {}", next_step(args, last)),
+        format!("next:   {}", next_step(args, runs)),
     ]
 }
 
@@ -133,21 +132,23 @@ const fn kind_of(fault: &FaultReport) -> Option<&'static str> {
 }
 
 /// Begins with the gravest reason not to rely on the run.
-fn next_step(args: &TestArgs, run: &RunReport) -> String {
-    let (workload, search, untried) = (&args.workload, &args.search, &run.untried);
+fn next_step(args: &TestArgs, runs: &[RunReport]) -> String {
+    // The last run knows which faults all have left, but only one of them may have had the long backlog.
+    let (workload, search) = (&args.workload, &args.search);
+    let last = runs.last().expect("--runs is at least 1");
     let mut text = if workload.is_fed() && !compares_ids(workload) && args.check.is_none() {
         "do not merge on this alone: only --expect with --output, or --check, can find lost input."
             .to_owned()
-    } else if let Some(limit) = untried.exceeded_limit() {
+    } else if let Some(limit) = runs.iter().find_map(|it| it.untried.exceeded_limit()) {
         format!(
             "look before you merge: under the backlog it exceeded its {} before it caught up, and a larger one may stop it.",
             limit.name()
         )
-    } else if untried.was_machine_busy() {
+    } else if runs.iter().any(|it| it.untried.was_machine_busy()) {
         "repeat this on a quieter machine before you merge: it was too busy for the faults to strike as planned.".to_owned()
     } else if !args.faults.only.is_empty() {
         "run it without --only before you merge.".to_owned()
-    } else if untried.is_empty() {
+    } else if last.untried.is_empty() {
         "enough to merge. Every fault was tried, so a longer run adds little.".to_owned()
     } else if search.duration.is_some() {
         "enough to merge. A longer --for goes on with less likely faults.".to_owned()
@@ -157,10 +158,16 @@ fn next_step(args: &TestArgs, run: &RunReport) -> String {
         "enough to merge. The other faults are less likely to find a bug; leave them to a nightly --for 1h.".to_owned()
     };
 
-    for topic in run.exercised.unwritten_topics() {
+    for topic in last.exercised.unwritten_topics().filter(|topic| {
+        runs.iter()
+            .all(|run| run.exercised.unwritten_topics().any(|it| it == *topic))
+    }) {
         text += &format!(" Nothing went to {topic:?}, so that path is untested.");
     }
-    if let Some(need) = untried.backlog() {
+    if runs.iter().any(|it| it.exercised.was_input_slow()) {
+        text += " The input was too slow for a larger backlog.";
+    }
+    if let Some(need) = runs.iter().find_map(|it| it.untried.backlog()) {
         text += &format!(" Not tried: {need}.");
     }
     text

@@ -25,6 +25,8 @@ pub(crate) struct Timing {
     pub(crate) time_per_id: Duration,
     /// The ids of the largest long backlog so far.
     pub(crate) backlog: u32,
+    /// The input did not supply a long backlog in the time for which fetches were held.
+    pub(crate) is_input_slow: bool,
 }
 
 impl Timing {

@@ -84,7 +84,7 @@ impl Feeder {
 fn check_limits(records: usize, bytes: usize) -> Result<(), String> {
     if records > RECORDS_MAX as usize || bytes > BYTES_MAX {
         return Err(format!(
-            "it exceeds the limit of {RECORDS_MAX} records or {} MiB; lower --rate",
+            "it exceeds the limit of {RECORDS_MAX} records or {} MiB; lower --rate or --backlog",
             BYTES_MAX >> 20
         ));
     }

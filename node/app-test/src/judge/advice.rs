@@ -37,6 +37,11 @@ impl Library {
             .or_else(|| (name == "kgo").then_some(Self::FranzGo))
     }
 
+    /// Returns whether one of an application's libraries has a trait. An unknown one may.
+    pub(crate) fn any_may(libraries: &SortedSet<Self>, has: fn(Self) -> bool) -> bool {
+        libraries.is_empty() || libraries.iter().copied().any(has)
+    }
+
     /// Whether its heartbeats wait while the application works.
     pub(crate) const fn shares_its_thread(self) -> bool {
         matches!(self, Self::KafkaJs | Self::Aiokafka)

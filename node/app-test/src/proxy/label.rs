@@ -1,6 +1,6 @@
 //! Says in a few words what a request does, such as `INSERT INTO orders`.
 //!
-//! Reports end up in CI logs, so a label has only a verb and the name of a table or a path, and never a value.
+//! Reports end up in CI logs, so a label has only a verb, and the name of a table or the plain words of a path.
 
 use seedlog_core::sorted::SortedMap;
 
@@ -132,7 +132,9 @@ fn sql(statement: &[u8]) -> Option<String> {
     let table = words.array_windows().find_map(|[before, name]| {
         let before = verb(before).filter(|it| ["INTO", "FROM", "UPDATE"].contains(&&**it))?;
         let name = String::from_utf8_lossy(name).replace(['"', '`'], "");
-        (name.len() <= NAME_BYTES_MAX).then_some((before, name))
+        // As in `substring(text FROM 5)`, a number is no table.
+        (name.len() <= NAME_BYTES_MAX && !name.starts_with(|it: char| it.is_ascii_digit()))
+            .then_some((before, name))
     });
     Some(match table {
         Some((before, name)) if before == first => format!("{first} {name}"),
@@ -180,6 +182,7 @@ mod tests {
                 Some("SELECT FROM orders"),
             ),
             (query("update stock set n = 1"), Some("UPDATE stock")),
+            (query("select substring(a from 4111)"), Some("SELECT")),
             (query("select 'from secret'"), Some("SELECT")),
             (query("select $$ from secret $$"), Some("SELECT")),
             (query("alter user me password 'secret'"), None),

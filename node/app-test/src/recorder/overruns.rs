@@ -4,7 +4,21 @@ use std::time::Duration;
 
 use seedlog_core::protocol::RequestBody;
 
-use super::{super::limits::Limit, Origin, State};
+use super::{
+    super::{judge::Library, limits::Limit},
+    Origin, Recorder, State,
+};
+
+impl Recorder {
+    /// A held fetch also holds the requests behind it on its connection, so the time until now is not the application's.
+    pub(crate) fn on_fetches_released(&self) {
+        let now = self.now();
+        for process in self.lock().history.incarnations.values_mut() {
+            process.last_contact = process.last_contact.and(Some(now));
+            process.transaction_since = process.transaction_since.and(Some(now));
+        }
+    }
+}
 
 impl State {
     pub(super) fn watch_limits(&mut self, origin: Origin, body: &RequestBody) {
@@ -64,7 +78,19 @@ impl State {
             process.last_contact = None;
             process.joined.take()
         });
-        if let Some(joined) = joined {
+
+        // A member that has just committed is not stuck in a batch: it leaves of its own accord.
+        let history = &self.history;
+        let recently = history
+            .limits
+            .timeout(Limit::PollInterval)
+            .unwrap_or_default()
+            / 2;
+        let mut commits = history.commits_since(origin.at.saturating_sub(recently));
+        let may_be_late = Library::any_may(&history.libraries, Library::limits_its_polls)
+            && !commits.any(|it| it.instance == origin.instance);
+        drop(commits);
+        if let Some(joined) = joined.filter(|_| may_be_late) {
             self.check_limit(Limit::PollInterval, origin, joined);
         }
     }

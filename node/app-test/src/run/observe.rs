@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{
     super::{
         args::Faults,
+        backlog::workers,
         history::{History, Id},
         table::Selector,
         timing::{Burst, Timing},
@@ -119,7 +120,7 @@ async fn measure_work(run: &mut Run<'_>, mut rate: f64) -> Result<()> {
     // A later stage may be much slower than the first.
     let ids_while_busy = match run.timing.work {
         Some(work) if !run.recorder.read(History::has_stages) => {
-            f64::from(run.args.instances) * BUSY.div_duration_f64(work)
+            f64::from(run.recorder.read(|it| workers(it, run.args))) * BUSY.div_duration_f64(work)
         }
         None if !run.recorder.read(History::shows_progress) => {
             BUSY.as_secs_f64() * f64::from(workload.rate)

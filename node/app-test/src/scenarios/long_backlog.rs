@@ -6,7 +6,9 @@ use seedlog_core::sorted::SortedMap;
 
 use super::{
     super::{
+        backlog::workers,
         history::{Event, History, Id, Partition},
+        limits::Limit,
         timing::Burst,
     },
     Detail, REACTION_TIME, Result, Scenario,
@@ -16,6 +18,7 @@ use super::{
 const HOLD_MAX: Duration = Duration::from_secs(20);
 /// An instance that exits this often without a commit is not about to make one.
 const EXITS_MAX: usize = 3;
+const WAKE_UPS_PER_PARTITION: u32 = 4;
 const ROUNDS_MAX: usize = 4;
 
 impl Scenario<'_, '_> {
@@ -57,16 +60,21 @@ impl Scenario<'_, '_> {
             "feeding a backlog of {records} records, about {} s of work",
             self.run.sizing().time(Some(records)).as_secs()
         ));
-        let (gates, deadline) = (self.hold_fetches().await?, self.run.now() + HOLD_MAX);
+        let (gates, deadline) = (
+            self.hold_fetches().await?,
+            self.run.now() + self.hold_time(),
+        );
         let fetched = self.finish_fetched().await?;
         let before = self.ends().await?;
         self.feed(records, &before, deadline).await?;
 
         let (at, ends) = (self.run.now(), self.ends().await?);
+        self.run.recorder.on_fetches_released();
         gates
             .into_iter()
             .for_each(|gate| self.run.cluster.heal(gate));
         let (wanted, records) = (records, records.min(self.ids_between(&before, &ends)));
+        self.run.timing.is_input_slow = records < wanted;
         self.run.timing.backlog = self.run.timing.backlog.max(records);
         let finished = self.run.input.load.finished();
         let has_caught_up = self.await_catch_up(records, &ends).await?;
@@ -80,10 +88,11 @@ impl Scenario<'_, '_> {
             };
             let (recorder, elapsed) = (&self.run.recorder, self.run.now() - at);
             let (work, has_stages) = recorder.read(|it| (burst.work(it), it.has_stages()));
+            let workers = recorder.read(|it| workers(it, self.run.args));
             let timing = &mut self.run.timing;
             timing.work = work.or(timing.work);
             timing.time_per_id = match timing.work {
-                Some(work) if !has_stages => work / u32::from(self.run.args.instances),
+                Some(work) if !has_stages => work / workers,
                 _ => {
                     elapsed
                         / self
@@ -99,8 +108,24 @@ impl Scenario<'_, '_> {
         Ok(has_caught_up && records == wanted)
     }
 
+    /// A size that the user has asked for is worth a few request timeouts.
+    fn hold_time(&self) -> Duration {
+        match self.run.args.faults.backlog {
+            Some(_) => HOLD_MAX.max(self.run.args.timeout()),
+            None => HOLD_MAX,
+        }
+    }
+
     /// Lets the application finish what it has fetched, so that its next work is the backlog. Returns how far it has fetched.
     async fn finish_fetched(&mut self) -> Result<SortedMap<Partition, i64>> {
+        // A fetch that still waits at a broker would take the start of the backlog as a batch of its own.
+        let partitions = self.run.args.workload.partitions.unsigned_abs();
+        self.run
+            .input
+            .load
+            .set_burst(WAKE_UPS_PER_PARTITION * partitions);
+        self.run.sleep(REACTION_TIME / 2).await?;
+
         let inputs = self.run.args.workload.input_topics();
         let fetched: SortedMap<_, _> = self.run.recorder.read(|history| {
             let consumed = history.consumed.iter().filter(|(it, _)| it.is_in(&inputs));
@@ -108,7 +133,13 @@ impl Scenario<'_, '_> {
                 .map(|(partition, it)| (partition.clone(), it.fetched_end()))
                 .collect()
         });
-        let deadline = self.run.now() + HOLD_MAX / 2;
+
+        // The commits and heartbeats of some clients wait behind the held fetch.
+        let session = self
+            .run
+            .recorder
+            .read(|it| it.limits.timeout(Limit::Session));
+        let deadline = self.run.now() + (HOLD_MAX / 2).min(session.unwrap_or(Duration::MAX) / 3);
         while self.run.now() < deadline && self.run.uncommitted_input(&fetched).await > 0 {
             self.run.sleep(REACTION_TIME / 10).await?;
         }
@@ -192,9 +223,15 @@ impl Scenario<'_, '_> {
     }
 }
 
-/// Counts the overruns and the exits.
+/// Counts the overruns and the exits. One batch may exceed several limits, so only the most frequent counts.
 fn failures_since(history: &History, since: Duration) -> (usize, usize) {
     let events = history.events.iter();
     let exits = events.filter(|(at, _, event)| *event == Event::Exit && *at >= since);
-    (history.overruns_since(since).count(), exits.count())
+    let overruns = history.limits.declared().map(|(limit, _)| {
+        history
+            .overruns_since(since)
+            .filter(|it| it.limit == limit)
+            .count()
+    });
+    (overruns.max().unwrap_or(0), exits.count())
 }
