@@ -7,8 +7,8 @@ use super::{
     Run,
 };
 
-/// A fault waits for its call, for the commit after it, and for the next one when the application has recovered.
-const PERIODS_PER_FAULT: f64 = 3.0;
+/// A fault waits for its call, and for the commit after it.
+const PERIODS_PER_FAULT: f64 = 2.0;
 /// What the table's costs allow for a process to start and to join its group.
 const USUAL_RESTART: Duration = Duration::from_secs(3);
 
