@@ -42,16 +42,10 @@ impl fmt::Display for Need {
         let (records, limit, timeout) = (self.records, self.limit.name(), self.timeout.as_secs());
         write!(
             f,
-            "a backlog of {records} records, which outlasts its {limit} of {timeout} s; "
+            "a backlog of {records} records, which takes the application longer than its {limit} of {timeout} s; "
         )?;
-        if self.is_input_slow {
-            return f.write_str("lower that timeout to try it");
-        }
-        if records > RECORDS_MAX {
-            return write!(
-                f,
-                "--backlog takes up to {RECORDS_MAX}, so lower that timeout to try it"
-            );
+        if self.is_input_slow || records > RECORDS_MAX {
+            return f.write_str("a test with a lower value of that setting needs fewer");
         }
         let minutes = self.time.as_secs().div_ceil(60);
         write!(f, "--backlog {records} tries it in about {minutes} min")
@@ -224,9 +218,9 @@ mod tests {
         );
         assert_eq!(
             slow.untried().unwrap().to_string(),
-            "a backlog of 9000 records, which outlasts its maximum poll interval of 300 s; --backlog 9000 tries it in about 8 min"
+            "a backlog of 9000 records, which takes the application longer than its maximum poll interval of 300 s; --backlog 9000 tries it in about 8 min"
         );
         let fast = sizing("rdkafka", 1, 120).untried().unwrap().to_string();
-        assert!(fast.contains("900000 records") && fast.contains("lower that timeout"));
+        assert!(fast.contains("900000 records") && fast.contains("a lower value"));
     }
 }

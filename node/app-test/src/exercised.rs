@@ -104,7 +104,7 @@ impl Exercised {
         for (topic, (records, faults)) in self.topics.iter().take(TOPICS_SHOWN) {
             let faults = Vec::from_iter(faults.iter().copied()).join(" ");
             let faults = if faults.is_empty() {
-                "no fault"
+                "no fault hit its writes"
             } else {
                 &faults
             };

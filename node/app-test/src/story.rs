@@ -156,8 +156,12 @@ impl Story {
             )),
             ..Self::default()
         };
-        for (id, _) in [earlier, later] {
-            story.add_writes(evidence, id, &id.to_string());
+        story.add_writes(evidence, later.0, &later.0.to_string());
+        let overtaker_events = story.events.len();
+        story.add_writes(evidence, earlier.0, &earlier.0.to_string());
+        // Two records of one request have one time. They must be shown in the request's order, not by id.
+        for (at, _) in &mut story.events[overtaker_events..] {
+            *at += Duration::from_nanos(1);
         }
         story.with_fault(evidence)
     }
@@ -278,6 +282,9 @@ impl Story {
             );
         }
         faults.retain(|index, _| evidence.faults[*index].time.end + AFTERMATH >= time.start);
+        // One that came before the record is worth a line only as the suspect.
+        let suspect = faults.last_key_value().map(|(index, _)| *index);
+        faults.retain(|index, at| Some(*index) == suspect || *at >= time.start);
         faults
     }
 

@@ -170,7 +170,7 @@ impl Cause {
             Self::Order => [
                 "order",
                 "the application sends the records of a key in another order than it has read them",
-                "send a key's next record only after the previous one",
+                "hand the records of each key to the producer one after another, in the order of the input",
             ],
             Self::OrderAcrossPartitions => [
                 "order",

@@ -58,7 +58,7 @@ pub(super) fn judge(
     }
 
     for (cause, pairs) in violations {
-        let what = "not behind the previous record of the same key";
+        let what = "out of order among the records of their key";
         findings.extend(finding(cause, &pairs, "input", what, |it| {
             Story::of_overtaking(evidence, *it)
         }));

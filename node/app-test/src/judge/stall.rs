@@ -119,7 +119,10 @@ impl Evidence<'_> {
         events.extend(self.repeated_fetch(first));
         let ending = format!(
             "{} in all, and {lag}",
-            times("the limit was exceeded", overruns.len())
+            times(
+                &format!("the {} was exceeded", first.limit.name()),
+                overruns.len()
+            )
         );
         Some(self.never_caught_up(cause, events, &ending))
     }
@@ -152,10 +155,7 @@ impl Evidence<'_> {
             Vec::from_iter(events.filter(|it| it.2 == Event::Exit && it.0 >= fault.time.start));
         let (at, instance, _) = exits.first().filter(|_| exits.len() >= REPEATS)?;
         let events = vec![(*at, format!("instance {instance} exited by itself"))];
-        let ending = format!(
-            "{} in all, and {lag}",
-            times("instances exited", exits.len())
-        );
+        let ending = format!("the instances kept exiting, and {lag}");
         Some(self.never_caught_up(Cause::CrashOnBacklog, events, &ending))
     }
 

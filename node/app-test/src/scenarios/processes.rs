@@ -189,7 +189,7 @@ impl Scenario<'_, '_> {
             format!("delivered the delayed {call}")
         };
         Ok(format!(
-            "paused instance {victim} for {paused:.1} s, then {then}"
+            "paused instance {victim} for the next {paused:.1} s and ended its session, then {then}"
         ))
     }
 
