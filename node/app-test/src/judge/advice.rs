@@ -55,6 +55,7 @@ impl Library {
         )
     }
 
+    #[expect(clippy::too_many_lines, reason = "one table")]
     const fn fix(self, cause: Cause) -> Option<&'static str> {
         use Cause::{
             Acks, CommitBeforeOutput, NoTransaction, OffsetReset, OffsetsOutside, OrderAfterRetry,

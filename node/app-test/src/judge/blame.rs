@@ -446,7 +446,17 @@ impl<'a> Blame<'a> {
         if self.is_at_shutdown(commit, partition) {
             return Cause::CommitAtShutdown;
         }
-        let fault = self.fault_at(commit);
+        self.of_early_commit(commit, own.copied(), is_own)
+    }
+
+    /// A process committed a record whose output was never acknowledged. `own` is its last attempt to send that output.
+    fn of_early_commit(
+        &self,
+        commit: &Commit,
+        own: Option<&Write>,
+        is_own: impl Fn(u16, Duration) -> bool,
+    ) -> Cause {
+        let (history, instance, fault) = (self.history, commit.instance, self.fault_at(commit));
         let is_killed_early = fault.is_some_and(|it| it.entry.is(Incident::KillAtEarlyCommit))
             && history.has_restarted(instance, commit.at..commit.at + LATE_REQUEST);
         let is_in_backlog = fault.is_some_and(|it| it.entry.is(Incident::LongBacklog));
