@@ -17,7 +17,7 @@ fn a_fault_at_produce_hits_the_only_instance_that_writes() {
         assert_eq!(output.status.code(), Some(0), "{run}");
         assert_eq!(
             run["faults"][0]["detail"],
-            format!("dropped the response to one Produce of instance {writer}")
+            format!("dropped the response to 1 Produce request of instance {writer}")
         );
     };
     // The seed prefers one of the two.
