@@ -21,6 +21,11 @@ const IN_FLIGHT: Duration = Duration::from_millis(300);
 /// A fault that ended longer before a record was first seen is no evidence.
 const AFTERMATH: Duration = Duration::from_secs(10);
 
+/// Formats one event of a story.
+pub(crate) fn line(at: Duration, text: &str) -> String {
+    format!("{:6.2} s  {text}", at.as_secs_f64())
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Story {
     subject: String,
@@ -310,11 +315,7 @@ impl Story {
 
         let mut lines = vec![self.subject];
         lines.extend((skipped > 0).then(|| format!("          after {skipped} earlier events")));
-        lines.extend(
-            shown
-                .iter()
-                .map(|(at, what)| format!("{:6.2} s  {what}", at.as_secs_f64())),
-        );
+        lines.extend(shown.iter().map(|(at, what)| line(*at, what)));
         lines.extend(
             (!rest.is_empty()).then(|| format!("          and {} more events", rest.len())),
         );

@@ -8,6 +8,7 @@ use super::{
     super::{
         history::Event,
         limits::{Limit, Overrun},
+        story::line,
         table::Incident,
     },
     Cause, Evidence, FaultReport, Finding,
@@ -188,10 +189,6 @@ impl Evidence<'_> {
 
 fn is_backlog(fault: &FaultReport) -> bool {
     fault.entry.is(Incident::LongBacklog)
-}
-
-fn line(at: Duration, text: &str) -> String {
-    format!("{:6.2} s  {text}", at.as_secs_f64())
 }
 
 fn times(what: &str, count: usize) -> String {

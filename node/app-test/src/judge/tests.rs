@@ -758,6 +758,32 @@ fn a_stall_is_blamed_on_a_limit_unless_another_fault_made_the_instance_wait() {
 }
 
 #[test]
+fn a_record_that_is_committed_but_never_sent_in_a_backlog_was_dropped() {
+    for (name, cause) in [
+        ("long-backlog", Cause::DroppedInBacklog),
+        ("delay:DB/1", Cause::Unknown),
+    ] {
+        let mut case = consumed(Producer::Idempotent, CommitKind::Plain).write(&[0, 1, 2]);
+        case.faults.push(fault(name, 0..50));
+        assert_eq!(case.causes(ALO), [(cause, 1)], "{name}");
+    }
+}
+
+#[test]
+fn three_exits_in_a_backlog_explain_a_stall() {
+    for (exits, cause) in [(2, Cause::Stalled), (3, Cause::CrashOnBacklog)] {
+        let mut case = Case::new(Producer::Idempotent)
+            .fetch(0..4, true)
+            .write(&[0, 1, 2]);
+        case.is_drained = false;
+        case.faults.push(fault("long-backlog", 1..50));
+        let exit = |count: u64| (Duration::from_secs(10 * count), 1, Event::Exit);
+        case.history.events.extend((1..=exits).map(exit));
+        assert_eq!(case.causes(ALO), [(cause, 1)]);
+    }
+}
+
+#[test]
 fn a_commit_is_early_if_it_passes_a_record_that_is_sent_later() {
     let input: InputIds = (0..4)
         .map(|id| ((partition("in"), i64::from(id)), Id(id)))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    super::table::{Entry, Incident, Kind},
+    super::table::{Entry, Incident},
     Run,
 };
 
@@ -31,7 +31,7 @@ impl Estimate {
 
     /// A long fault ends whenever the application reacts, and a backlog has an estimate of its own, so neither says anything.
     pub(super) fn add(&mut self, entry: &Entry, took: Duration) {
-        if !entry.name.is_long && entry.kind != Kind::Incident(Incident::LongBacklog) {
+        if !entry.name.is_long && !entry.is(Incident::LongBacklog) {
             self.excess_seconds += took.as_secs_f64() - entry.cost(Duration::ZERO).as_secs_f64();
             self.faults += 1;
         }
@@ -40,9 +40,10 @@ impl Estimate {
     pub(super) fn seconds_left(&self, run: &Run<'_>, plan: &[Entry]) -> u64 {
         let excess = self.excess_seconds / f64::from(self.faults);
         let seconds = |entry: &Entry| {
-            let usual = match entry.kind {
-                Kind::Incident(Incident::LongBacklog) => run.sizing().time(run.args.faults.backlog),
-                _ => entry.cost(run.args.patience()),
+            let usual = if entry.is(Incident::LongBacklog) {
+                run.sizing().time(run.args.faults.backlog)
+            } else {
+                entry.cost(run.args.patience())
             };
             (usual.as_secs_f64() + excess).max(1.0)
         };

@@ -8,6 +8,7 @@ use super::{
     super::{
         brokers,
         judge::{Cause, Finding},
+        story,
     },
     Run,
 };
@@ -52,7 +53,7 @@ impl Run<'_> {
             (now - at).as_secs()
         );
         let events = fault.iter().chain(unfetched.iter().take(3));
-        let story = events.map(|(at, text)| format!("{:6.2} s  {text}", at.as_secs_f64()));
+        let story = events.map(|(at, text)| story::line(*at, text));
         Some(Finding {
             count: unfetched.len(),
             at: Some(at),

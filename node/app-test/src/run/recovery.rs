@@ -10,6 +10,7 @@ use super::{
         history::{History, Partition},
         incarnation::Incarnation,
         judge::{Cause, Finding},
+        story,
     },
     POLL_INTERVAL, Result, Run, SHORT_TIMEOUT,
 };
@@ -156,8 +157,7 @@ impl Run<'_> {
     pub(super) fn hung_instances(&self) -> Vec<Finding> {
         let (now, inputs) = (self.now(), &self.args.workload.input_topics());
         let describe = |number: u16, process: &Incarnation, (what, at): (&str, Duration)| {
-            let line =
-                |at: Duration, text: String| (at, format!("{:6.2} s  {text}", at.as_secs_f64()));
+            let line = |at: Duration, text: String| (at, story::line(at, &text));
             let suspect = self
                 .faults
                 .iter()
