@@ -218,8 +218,10 @@ impl Checker for InconsistentOffsets {
 mod tests {
     use super::*;
     use crate::{
-        checker::bench::{Bench, log},
+        checker::bench::{Bench, REPLICATED, log, sound},
         disk::Disk,
+        model::Guarantee,
+        node::PartitionProbe,
     };
 
     #[test]
@@ -242,6 +244,34 @@ mod tests {
         bench.ack(1, 0);
         bench.ack(5, 1);
         assert!(bench.rejects("v5"));
+    }
+
+    #[test]
+    fn after_an_unclean_election_only_the_deposed_leader_s_acknowledgement_may_go() {
+        let (deposed, elected) = (0, 1);
+        for first in [deposed, elected] {
+            let guarantee = Guarantee {
+                unclean: true,
+                ..REPLICATED
+            };
+            let mut bench = Bench::of(InconsistentOffsets::default(), guarantee);
+            bench.write(1, Acks::All, 1);
+            bench.write(2, Acks::All, 1);
+            bench.probe(sound());
+            bench.on(elected);
+            bench.elect(2, 1);
+            bench.probe(PartitionProbe {
+                leader_epoch: Epoch(1),
+                ..sound()
+            });
+            bench.pass_millis(25);
+
+            bench.on(first);
+            bench.caused_ack(1, 0, Some(1));
+            bench.on(elected);
+            bench.caused_ack(2, 0, Some(2));
+            assert_eq!(bench.is_ok(), first == deposed);
+        }
     }
 
     #[test]
