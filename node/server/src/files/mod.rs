@@ -1,6 +1,7 @@
 //! Performs the core's file operations on a real file system.
 //!
-//! Non-blocking operations complete in the same event loop turn: open, buffered write, cached read, truncate, rename and list.
+//! Non-blocking operations complete on the event loop: open, buffered write, cached read, truncate, rename and list. The loop
+//! defers directory operations, and the writes of a long turn, to later turns before it submits them here (`shard::deferred`).
 //! Workers run fsyncs, journal commits, uncached reads and directory removals, and a busy node's I/O threads take the large
 //! writes and cached reads. Operations on a file keep their order: a change waits for another thread's read of the same bytes. An
 //! fsync is unordered: it covers the writes completed before its submission, and delays no later write.
