@@ -26,6 +26,8 @@ pub(crate) struct Sample {
     pub(crate) requests: f64,
     /// The share of the CPU time that the JVM spent compiling.
     pub(crate) compiler_share: f64,
+    /// The MB/s of the disk alone in the same round, divided among the brokers that share it.
+    pub(crate) disk_rate: Option<f64>,
     cpu_seconds: f64,
     /// Latencies in ascending order.
     millis: Vec<f64>,
@@ -104,6 +106,7 @@ pub(crate) fn run(
         requests: result["requests"].as_f64().unwrap(),
         compiler_share,
         rss_mib,
+        disk_rate: None,
         cpu_seconds,
     }
 }

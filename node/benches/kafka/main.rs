@@ -32,7 +32,7 @@ use crate::{
     load::Sample,
     report::Report,
     scale::Scope,
-    workloads::{Flush, Policy, WORKLOADS, Workload},
+    workloads::{DISK_SHARE, Flush, Policy, WORKLOADS, Workload},
 };
 
 const WARM_UP_ROUNDS_MAX: usize = 8;
@@ -60,24 +60,19 @@ fn main() {
         .chain(baseline)
         .collect();
     let mut report = Report::start(products.len() > 2);
-    let mut disk = Vec::new();
-    let mut measure_disk = || {
-        disk.push(disk::throughput(
-            &dir,
-            Duration::from_secs(seconds() as u64),
-        ))
-    };
+    let mut disk_rates = Vec::new();
     for workloads in selected.chunk_by(|a, b| a.brokers == b.brokers) {
-        measure_disk();
         let start = |product| Cluster::start(product, workloads[0].brokers, &dir, "");
         let clusters: Vec<Cluster> = products.iter().map(start).collect();
         for workload in workloads {
-            compare(&clusters, workload, &mut report);
+            disk_rates.extend(compare(&clusters, workload, &dir, &mut report));
         }
-        measure_disk();
     }
-    if let [least, .., most] = report::sorted(disk.into_iter())[..] {
-        println!("\nThe disk alone: {least:.0}–{most:.0} MB/s");
+    if !disk_rates.is_empty() {
+        let rates = rounds::summary(disk_rates.into_iter());
+        println!("\nThe disk alone: {rates} MB/s");
+    }
+    if !selected.is_empty() {
         fs::write(dir.join("chart.svg"), report.chart()).unwrap();
     }
     run_scenarios(&products, &dir, is_selected);
@@ -153,7 +148,8 @@ fn warm_up(kafka: &Cluster, workload: &Workload, flush: Flush) {
     );
 }
 
-fn compare(clusters: &[Cluster], workload: &Workload, report: &mut Report) {
+/// Returns the MB/s of the disk alone in each round, if the workload is compared with that.
+fn compare(clusters: &[Cluster], workload: &Workload, dir: &Path, report: &mut Report) -> Vec<f64> {
     let clusters = if workload.has_baseline {
         clusters
     } else {
@@ -172,16 +168,24 @@ fn compare(clusters: &[Cluster], workload: &Workload, report: &mut Report) {
     for (_, flush) in subjects.iter().filter(|(side, _)| *side == KAFKA) {
         warm_up(&clusters[KAFKA], workload, *flush);
     }
-    let measure =
-        |(side, flush): (usize, Flush)| load::measure(&clusters[side], workload, flush, seconds());
-    let mut samples = Vec::new();
+
+    let needs_disk = workload.metrics.iter().any(|it| it.unit == DISK_SHARE.unit);
+    let (mut samples, mut disk_rates) = (Vec::new(), Vec::new());
     for round in 0..round_count() {
+        let disk_rate =
+            needs_disk.then(|| disk::throughput(dir, Duration::from_secs(seconds() as u64)));
+        disk_rates.extend(disk_rate);
         // The host's speed drifts, and a virtual machine reuses just-freed memory faster than fresh memory. The two
         // Seedlog binaries therefore run back to back, and each is first in every other round.
         subjects
             .sort_by_key(|&(side, flush)| (flush, side != KAFKA, (side == 0) == (round % 2 == 0)));
-        samples.extend(subjects.iter().map(|subject| (*subject, measure(*subject))));
+        for &(side, flush) in &subjects {
+            let mut sample = load::measure(&clusters[side], workload, flush, seconds());
+            sample.disk_rate = disk_rate.map(|rate| rate / f64::from(workload.brokers));
+            samples.push(((side, flush), sample));
+        }
     }
+
     for policy in workload.policies {
         let rounds_of = |wanted| {
             let rounds = samples.iter().filter(|(subject, _)| *subject == wanted);
@@ -192,4 +196,5 @@ fn compare(clusters: &[Cluster], workload: &Workload, report: &mut Report) {
             report.add(workload.name, policy.name, metric, &sides);
         }
     }
+    disk_rates
 }

@@ -36,6 +36,10 @@ pub(crate) const THROUGHPUT: Metric = Metric {
     unit: "MB/s",
     of: |sample| sample.bytes / 1e6 / sample.seconds,
 };
+pub(crate) const DISK_SHARE: Metric = Metric {
+    unit: "% of disk",
+    of: |sample| 100.0 * (THROUGHPUT.of)(sample) / sample.disk_rate.unwrap(),
+};
 const CPU: Metric = Metric {
     unit: "CPU s/GB",
     of: |sample| sample.cpu_per_unit() * 1e9,
@@ -114,6 +118,7 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     Workload {
         name: "Produce, 6 partitions",
         policies: &[NO_FSYNC, FSYNC, DEFAULTS],
+        metrics: &[THROUGHPUT, DISK_SHARE, CPU],
         ..BASE
     },
     Workload {
@@ -179,6 +184,7 @@ pub(crate) const WORKLOADS: &[Workload] = &[
         name: "Produce, three brokers",
         brokers: 3,
         policies: &[NO_FSYNC, DEFAULTS],
+        metrics: &[THROUGHPUT, DISK_SHARE, CPU],
         ..BASE
     },
     Workload {
