@@ -34,7 +34,7 @@
     <dependency>
       <groupId>seedlog</groupId>
       <artifactId>seedlog-junit</artifactId>
-      <version>0.3.0</version>
+      <version>0.4.0</version>
       <scope>test</scope>
     </dependency>
     <!-- ANCHOR_END: dependency -->
