@@ -120,9 +120,12 @@ fn identical(suite: &Suite, topic: &str, codec: &str) -> Result<(), String> {
                 stored.len()
             ));
         }
-        let mut next = 0;
+        let (mut next, mut records_with_codec) = (0, 0);
         for (sent, stored) in sent.iter().zip(&stored) {
-            if sent.codec() != codec {
+            // librdkafka sends a batch uncompressed if the codec would enlarge it, and timing decides where it cuts batches.
+            if sent.codec() == codec {
+                records_with_codec += Batch::next_offset(stored) - stored.base_offset();
+            } else if sent.codec() != "none" {
                 return Err(format!(
                     "partition {partition}: the client sent {}",
                     sent.codec()
@@ -143,6 +146,11 @@ fn identical(suite: &Suite, topic: &str, codec: &str) -> Result<(), String> {
                 ));
             }
             next = Batch::next_offset(stored);
+        }
+        if 2 * records_with_codec <= next {
+            return Err(format!(
+                "partition {partition}: the client sent only {records_with_codec} of {next} records with the codec"
+            ));
         }
     }
     Ok(())
