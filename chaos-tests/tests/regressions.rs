@@ -174,3 +174,9 @@ fn follower_with_a_corrupt_leader_epoch_rejoins_the_isr() {
 fn late_acknowledgement_counts_in_the_epoch_that_committed_it() {
     drill::run(Family::Cluster, 0xc518, None).assert_ok();
 }
+
+/// A reassignment reorders the replicas of a leaderless partition, and then a stale request reaches the controller.
+#[test]
+fn election_without_a_result_writes_no_record() {
+    drill::run(Family::Cluster, 0xf0, None).assert_ok();
+}

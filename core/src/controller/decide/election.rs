@@ -134,7 +134,9 @@ impl<'image> Proposal<'image> {
             elr.clear();
         }
         let last_known = self.last_known_elr((leader, grounds), &isr, &elr);
-        change.last_known_elr = (last_known != partition.last_known_elr).then_some(last_known);
+        // This list follows the replicas' order, which a reassignment changes. A new order alone is not worth a record.
+        change.last_known_elr =
+            (!has_same_members(&last_known, &partition.last_known_elr)).then_some(last_known);
         change.isr = (isr != partition.isr).then_some(isr);
         change.elr = (elr != partition.elr).then_some(elr);
         // Replay recognises an unclean election by this field.
@@ -250,4 +252,8 @@ impl<'image> Proposal<'image> {
         any.or(self.last_resort)
             .filter(|_| self.election == Election::Unclean)
     }
+}
+
+fn has_same_members(left: &[NodeId], right: &[NodeId]) -> bool {
+    left.iter().all(|id| right.contains(id)) && right.iter().all(|id| left.contains(id))
 }

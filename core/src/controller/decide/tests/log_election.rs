@@ -168,6 +168,23 @@ fn leader_that_confirmed_its_isr_may_have_committed_alone() {
 }
 
 #[test]
+fn reordered_replicas_leave_the_last_known_elr_unchanged() {
+    let mut outage = Outage::of_all("2", [1, 2, 3]);
+    for id in [1, 2, 3] {
+        outage.restart(id);
+    }
+    let fixture = &mut outage.fixture;
+    let target = [3, 2, 1].map(NodeId);
+    let change = replica_set::retarget(&fixture.image, KEY, partition(fixture), &target);
+    fixture.replay(&[change.unwrap().into()]);
+    let before = partition(fixture).clone();
+    assert_eq!(ids(&before.last_known_elr), [1, 2, 3]);
+
+    assert_eq!(outage.elect(), -1);
+    assert_eq!(*partition(&outage.fixture), before);
+}
+
+#[test]
 fn report_of_an_earlier_incarnation_does_not_count() {
     let mut outage = Outage::of_all("2", [1, 2, 3]);
     outage.restart(1);
