@@ -53,6 +53,11 @@ impl BrokerConfig {
             && self.bootstrap_servers().count() <= self.voters.len()
     }
 
+    /// Returns how many controllers the settings name.
+    pub(crate) fn listed_controllers(&self) -> usize {
+        self.voters.len().max(self.bootstrap_servers().count())
+    }
+
     /// Returns the entries of `controller.quorum.bootstrap.servers`.
     pub(crate) fn bootstrap_servers(&self) -> impl Iterator<Item = &str> {
         let list = self

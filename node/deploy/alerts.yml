@@ -134,7 +134,7 @@ groups:
         expr: max(seedlog_condition{kind="too_few_voters"}) == 1
         for: 5m
         annotations:
-          description: Listed controllers do not vote, so one failure stops the quorum. Add them to the voter set. Run seedlog cluster status for details.
+          description: Listed controllers do not vote, so the quorum survives fewer failures than its settings suggest. Add them to the voter set. Run seedlog cluster status for details.
       - alert: SeedlogMirrorFailed
         expr: max(seedlog_condition{kind="mirror_failed"}) == 1
         for: 1m

@@ -88,7 +88,7 @@ impl Broker {
                 .listeners
                 .iter()
                 .any(|it| it.kind == Listener::Controller);
-        let configured = config.voters.len().max(config.bootstrap_servers().count());
+        let configured = config.listed_controllers();
         let voters = if raft.is_founded() {
             raft.voters().len().min(configured)
         } else {

@@ -2,10 +2,17 @@
 
 use super::{Addresses, ClusterConfig, encode};
 use crate::{
+    boundary::Listener,
     config::{BrokerSettings, broker_keys, setting::BrokerSetting},
     controller::{
-        decide::{BootstrapContext, bootstrap_records},
-        image::MetadataImage,
+        decide::{
+            BootstrapContext, bootstrap_records,
+            replication_defaults::{REDUNDANT_BROKERS, redundant_defaults},
+        },
+        image::{
+            MetadataImage,
+            formation::{self, AWAITS_BROKERS, AWAITS_VOTERS},
+        },
         records::{EndpointV1, Record, ScramCredentialV1, VoterV1},
     },
     ids::Uuid,
@@ -130,12 +137,32 @@ pub(super) fn first_records(config: &ClusterConfig<'_>, bootstrap_id: Uuid) -> V
         layers: image.layers(config.fixed, config.broker.node_id),
     };
     let mut records = bootstrap_records(&image, &context);
+    records.extend(formation_records(config, voters.len()));
     for (user, scram, credential) in initial_users(&config.broker.properties, config.seed) {
         records.push(ScramCredentialV1::new(user, scram.code(), credential).into());
     }
     // With other voters the feature levels, and so the balancer, depend on their releases.
     if config.broker.is_alone() {
         super::features::enable_balancer(&mut records);
+    }
+    records
+}
+
+/// Returns the records by which a new cluster becomes as redundant as its files make it look.
+fn formation_records(config: &ClusterConfig<'_>, voters: usize) -> Vec<Record> {
+    let (broker, mut records) = (config.broker, Vec::new());
+    let listed = broker.listed_controllers();
+    if voters < listed {
+        records.push(formation::record(AWAITS_VOTERS, Some(listed.to_string())));
+    }
+
+    // The other controllers are taken to have this one's roles. If the choice waited for their brokers, the first topic could get
+    // one replica. No node can join one that has no controller listener.
+    if broker.is_broker() && listed >= REDUNDANT_BROKERS {
+        let files = [config.fixed.values()];
+        records.extend(redundant_defaults(&MetadataImage::new(), &files));
+    } else if broker.listeners.iter().any(Listener::is_controller) {
+        records.push(formation::record(AWAITS_BROKERS, Some(true.to_string())));
     }
     records
 }

@@ -3,10 +3,7 @@
 use super::{Cluster, Source};
 use crate::{
     config::{OverrideMap, broker_keys, topic_keys},
-    controller::{
-        Capability,
-        image::published::{FOLLOWER_DISK_FULL, IGNORES_CASE, highest_min_isr},
-    },
+    controller::image::published::{FOLLOWER_DISK_FULL, IGNORES_CASE, highest_min_isr},
     protocol::health::{Condition, ConditionKind},
     time::Instant,
 };
@@ -38,30 +35,33 @@ impl Cluster {
                 defaults.insert(name.to_owned(), "true".to_owned());
             }
         }
+        if let Some(min_isr) = self.fixed.text(MIN_ISR) {
+            defaults.insert(MIN_ISR.to_owned(), min_isr.to_owned());
+        }
         defaults
     }
 
-    /// Reports a `min.insync.replicas` in this broker's file that has never applied: the bootstrap took the controller's.
+    /// Reports a `min.insync.replicas` in this broker's file that has never applied, because another broker's file lacks it.
     ///
-    /// A value that applied once was lowered by an operator, which is no mistake. Raising it unasked could stop writes.
+    /// A value that applied once was lowered by an operator, which is no mistake.
     pub(super) fn review_min_isr(&mut self) {
-        let is_registered = (self.registration.as_ref()).is_some_and(|own| own.is_read());
-        if !is_registered || !self.image().supports(Capability::BrokerDefaults) {
-            return;
-        }
-        let applied = self
-            .layers()
-            .get(broker_keys::MIN_INSYNC_REPLICAS)
-            .unwrap_or(1);
-        let in_file = self.fixed.text(MIN_ISR);
+        // The controller decides when it publishes the value.
+        let published = self.image().broker_defaults(self.node_id);
+        let in_file = (self.fixed.text(MIN_ISR)).filter(|text| {
+            published
+                .and_then(|it| it.get(MIN_ISR))
+                .is_some_and(|it| it == text)
+        });
         let unapplied = in_file
             .and_then(|text| text.trim().parse::<i64>().ok())
-            .filter(|wanted| *wanted > highest_min_isr(self.image(), applied));
+            .filter(|wanted| *wanted > highest_min_isr(self.image()));
+
         // It names no broker, so that status shows one line for all of them.
+        let applied = self.image().cluster_min_isr();
         let condition = unapplied.map(|wanted| {
             let message = format!(
-                "{MIN_ISR} is {wanted} in a broker's file, but {applied} applies, because that setting is cluster-wide and only \
-                 the first controller's file was read; run `seedlog config set {MIN_ISR}={wanted}`, or remove it from the brokers' files"
+                "{MIN_ISR} is {wanted} in a broker's file, but {applied} applies until every broker's file has that value; \
+                 give all brokers the same, or run `seedlog config set {MIN_ISR}={wanted}`"
             );
             Condition::new(ConditionKind::DefaultsDiffer, message)
         });

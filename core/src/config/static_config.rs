@@ -259,6 +259,16 @@ fn name_node_by_both_names(values: &mut OverrideMap) {
     };
 }
 
+/// Returns whether the cluster may have a higher default replication factor than the table, which a file does not show.
+fn may_choose_factor(values: &OverrideMap) -> bool {
+    let quorum = [
+        broker_keys::CONTROLLER_QUORUM_VOTERS.name(),
+        broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name(),
+    ];
+    !values.contains_key(broker_keys::DEFAULT_REPLICATION_FACTOR.name())
+        && quorum.iter().any(|name| values.contains_key(*name))
+}
+
 fn number(values: &OverrideMap, name: &str) -> Option<i64> {
     let key = broker_key(name)?;
     let text = values
@@ -316,6 +326,7 @@ fn findings(values: &OverrideMap) -> Vec<Finding> {
         number(values, broker_keys::MIN_INSYNC_REPLICAS.name()),
         number(values, broker_keys::DEFAULT_REPLICATION_FACTOR.name()),
     ) && min > factor
+        && !may_choose_factor(values)
     {
         findings.push(Finding::MinInsyncReplicasAboveReplicationFactor {
             min_insync_replicas: min,

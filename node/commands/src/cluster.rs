@@ -198,7 +198,8 @@ impl Report<'_> {
         let mut problems: Vec<String> = fenced
             .map(|broker| format!("broker {} is fenced", broker.id))
             .collect();
-        problems.extend(self.warnings(|kind| fails_check(kind, is_rolling)));
+        let voters = self.quorum.map_or(0, |quorum| quorum.voters.len());
+        problems.extend(self.warnings(|kind| fails_check(kind, is_rolling, voters)));
         if let Some(quorum) = self.quorum {
             // The leader reports its clock as its own last fetch.
             let fetched = |voter: &QuorumReplica| voter.last_fetch.map_or(0, Timestamp::as_millis);
@@ -246,7 +247,7 @@ impl Report<'_> {
     }
 }
 
-const fn fails_check(kind: ConditionKind, is_rolling: bool) -> bool {
+const fn fails_check(kind: ConditionKind, is_rolling: bool, voters: usize) -> bool {
     match kind {
         // The clock is probably right, and only expiry waits.
         ConditionKind::ClockJumped => false,
@@ -260,6 +261,8 @@ const fn fails_check(kind: ConditionKind, is_rolling: bool) -> bool {
         | ConditionKind::BudgetFull
         | ConditionKind::DenyIneffective
         | ConditionKind::TransactionHanging => !is_rolling,
+        // A rolling restart is how the lists of controllers are changed, but fewer than three voters do not survive it.
+        ConditionKind::TooFewVoters => !is_rolling || voters < 3,
         _ => true,
     }
 }

@@ -11,8 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use seedlog::config::NodeConfig;
 use seedlog_core::protocol::messages::MetadataRequestData;
 use seedlog_test_support::{
-    application::wait_until,
-    broker::{Process, Site, free_ports},
+    broker::Process,
     paths::{binary, temp_dir},
     raw::Connection,
 };
@@ -394,39 +393,4 @@ fn harmless_slips_of_compose_files_do_not_stop_the_start() {
         log.contains("is a client setting") && log.contains("neither TLS nor SASL: PLAINTEXT"),
         "{log}"
     );
-}
-
-#[test]
-fn the_check_fails_until_the_listed_controllers_vote() {
-    let (dir, clients, controllers) = (temp_dir(), free_ports::<3>(), free_ports::<3>());
-    let servers = controllers.map(|it| it.to_string()).join(",");
-    let sites = [0, 1, 2].map(|id| {
-        let settings = format!(
-            "node.id={id}\ncontroller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://{},CONTROLLER://{}\n\
-             controller.quorum.bootstrap.servers={servers}",
-            clients[id], controllers[id]
-        );
-        Site::with(&dir.path().join(id.to_string()), clients[id], &settings)
-    });
-    let check = || {
-        let arguments = [
-            "cluster",
-            "status",
-            "--check",
-            "-b",
-            &clients[0].to_string(),
-        ];
-        Command::new(binary()).args(arguments).output().unwrap()
-    };
-    let remedy = "controller.quorum.auto.join.enable=true";
-    let nodes = sites.each_ref().map(Site::launch);
-    wait_until("the remedy", || {
-        let output = check();
-        assert!(!output.status.success(), "{output:?}");
-        String::from_utf8_lossy(&output.stderr).contains(remedy)
-    });
-    drop(nodes);
-    sites.iter().for_each(|site| site.configure(remedy));
-    let _nodes = sites.each_ref().map(Site::launch);
-    wait_until("a healthy cluster", || check().status.success());
 }

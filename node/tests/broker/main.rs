@@ -28,6 +28,7 @@ mod monitoring;
 mod neighbours;
 mod permissions;
 mod records;
+mod redundancy;
 mod replay;
 mod scale;
 mod schemas;

@@ -42,6 +42,14 @@ impl Scenario {
         let mut properties = self.applications.properties();
         properties.extend(self.properties.clone());
         properties.extend(self.own_properties.get(&node).cloned().unwrap_or_default());
+        // The checkers' promises follow the scenario's topics, so the cluster must not choose other defaults.
+        if self.nodes() > 1 {
+            for name in ["default.replication.factor", "min.insync.replicas"] {
+                properties
+                    .entry(name.to_owned())
+                    .or_insert_with(|| "1".to_owned());
+            }
+        }
         properties
     }
 

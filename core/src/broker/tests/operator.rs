@@ -121,17 +121,13 @@ fn set_min_isr(net: &mut Net, via: usize, value: &str) {
 }
 
 #[test]
-fn min_isr_that_only_the_brokers_have_is_a_condition_until_it_has_applied_once() {
-    let messages = |net: &Net| -> Vec<String> {
-        let brokers = 1..4;
-        (brokers.flat_map(|at| net.messages(at, ConditionKind::DefaultsDiffer))).collect()
+fn min_isr_that_only_the_brokers_have_applies_once() {
+    let min_isr = |net: &Net| {
+        let broker = net.nodes[1].broker.as_ref().unwrap();
+        broker.cluster.as_ref().unwrap().image().cluster_min_isr()
     };
     let mut net = cluster(1);
-    let found = messages(&net);
-    assert_eq!(found.len(), 3);
-    assert!(found[0].contains("`seedlog config set min.insync.replicas=2`"));
-    set_min_isr(&mut net, 1, "2");
-    assert_eq!(messages(&net), [""; 0]);
+    assert_eq!(min_isr(&net), 2);
 
     // An operator may lower it on purpose.
     set_min_isr(&mut net, 1, "1");
@@ -141,7 +137,10 @@ fn min_isr_that_only_the_brokers_have_is_a_condition_until_it_has_applied_once()
     }
     net.run(20_000, |_| false);
     assert!(net.nodes[1].broker.as_ref().unwrap().is_ready());
-    assert_eq!(messages(&net), [""; 0]);
+    assert_eq!(min_isr(&net), 1);
+    for at in 1..4 {
+        assert_eq!(net.messages(at, ConditionKind::DefaultsDiffer), [""; 0]);
+    }
 }
 
 #[test]

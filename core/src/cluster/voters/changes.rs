@@ -17,6 +17,7 @@ use crate::{
     controller::{
         AnyReply, ControllerReply, Ticket, VoterRequest,
         features::supported_levels,
+        image::formation::{self, AWAITS_VOTERS},
         records::{VoterV1, VotersV1},
     },
     ids::{Epoch, NodeId, Offset},
@@ -255,8 +256,13 @@ impl Cluster {
         if step == Step::Remove {
             roster.remove(&voter.id);
         }
+        // A removed controller must not add itself again.
+        let is_formed = |awaited| step == Step::Remove || roster.len() >= awaited;
+        let formed = (self.image().awaited_voters().is_some_and(is_formed))
+            .then(|| formation::record(AWAITS_VOTERS, None));
         let voters = roster.into_values().collect();
-        self.controller.append_own(vec![VotersV1 { voters }.into()]);
+        let records = [VotersV1 { voters }.into()].into_iter().chain(formed);
+        self.controller.append_own(records.collect());
         while let Some(output) = self.controller.poll_output() {
             if let Err(message) = self.on_controller_output(now, storage, output) {
                 self.events.push_back(ClusterEvent::Fatal(message));

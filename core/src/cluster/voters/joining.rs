@@ -2,7 +2,7 @@
 
 use super::plan::KRAFT_VERSION;
 use crate::{
-    boundary::BrokerConfig,
+    boundary::{BrokerConfig, Listener},
     cluster::{Cluster, ClusterEvent, Purpose},
     config::broker_keys,
     controller::{AnyRequest, Capability, VoterRequest},
@@ -19,15 +19,39 @@ use crate::{
 const BACKOFF_MS: u64 = 250;
 /// How long a controller may be an observer, or its configuration out of date, before a warning.
 const WARN_AFTER_MS: u64 = 10_000;
-const FAULT_TOLERANT_VOTERS: usize = 3;
+
+/// When a controller that is not a voter adds itself.
+#[derive(Clone, Copy, Debug)]
+enum AutoJoin {
+    Always,
+    /// While a new cluster waits for the controllers that its files list.
+    WhileForming,
+    Never,
+}
+
+impl AutoJoin {
+    fn of(config: &BrokerConfig) -> Self {
+        let setting = broker_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE.name();
+        // A list may have another name for this host, which only a lookup could tell. The port rules out other local nodes.
+        let is_listed = |own: &Listener| {
+            let port = format!(":{}", own.advertised_port);
+            own.is_controller() && config.bootstrap_servers().any(|it| it.ends_with(&port))
+        };
+        match config.properties.get(setting) {
+            Some(text) if text.trim().eq_ignore_ascii_case("true") => Self::Always,
+            None if config.listeners.iter().any(is_listed) => Self::WhileForming,
+            Some(_) | None => Self::Never,
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(in crate::cluster) struct Joining {
     is_controller: bool,
     /// With an empty disk this node would bootstrap a cluster without contacting any peer.
     pub(super) is_standalone: bool,
-    auto_join: bool,
-    /// The number of bootstrap servers.
+    auto_join: AutoJoin,
+    /// The number of controllers that the settings name.
     listed: usize,
     next_request: Instant,
     reported: VoterSet,
@@ -37,32 +61,28 @@ pub(in crate::cluster) struct Joining {
 
 impl Joining {
     pub(in crate::cluster) fn new(config: &BrokerConfig) -> Self {
-        let auto_join = config
-            .properties
-            .get(broker_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE.name());
         Self {
             is_controller: config
                 .listeners
                 .iter()
                 .any(|listener| listener.is_controller()),
             is_standalone: config.is_alone(),
-            auto_join: auto_join.is_some_and(|text| text.trim().eq_ignore_ascii_case("true")),
-            listed: config.bootstrap_servers().count(),
+            auto_join: AutoJoin::of(config),
+            listed: config.listed_controllers(),
             next_request: Instant::ORIGIN,
             reported: VoterSet::default(),
             review_at: None,
         }
     }
 
-    /// Reports listed controllers that only observe, while losing one voter would stop the quorum.
+    /// Reports that the quorum is less redundant than this node's settings make it look.
     pub(in crate::cluster) fn condition(&self) -> Option<Condition> {
         let (voters, listed) = (self.reported.len(), self.listed);
-        let is_short =
-            listed >= FAULT_TOLERANT_VOTERS && (1..FAULT_TOLERANT_VOTERS).contains(&voters);
-        (self.is_controller && is_short).then(|| {
+        (1..listed).contains(&voters).then(|| {
             let message = format!(
-                "the voter set has {voters} of the {listed} controllers in controller.quorum.bootstrap.servers, so losing one \
-                 voter stops the quorum; set controller.quorum.auto.join.enable=true on each, or run `seedlog voter add`"
+                "the voter set has {voters} of the {listed} controllers that a node's settings list; add the others with \
+                 `seedlog voter add` or controller.quorum.auto.join.enable=true, or remove them from controller.quorum.voters \
+                 and controller.quorum.bootstrap.servers"
             );
             Condition::new(ConditionKind::TooFewVoters, message)
         })
@@ -155,7 +175,12 @@ impl Cluster {
                 .with_host(at.host.clone().into())
                 .with_port(at.port)
         });
-        self.joining.auto_join.then(|| {
+        let joins = match self.joining.auto_join {
+            AutoJoin::Always => true,
+            AutoJoin::WhileForming => self.image().awaited_voters().is_some(),
+            AutoJoin::Never => false,
+        };
+        joins.then(|| {
             VoterRequest::Add(add::AddRaftVoterRequestData {
                 cluster_id,
                 voter_id: self.node_id.0,

@@ -28,7 +28,7 @@ settings! {
     known("controller.performance.always.log.threshold.ms", Long, Some("2000"), AtLeast(0), ReadOnly).internal(),
     known("controller.performance.sample.period.ms", Long, Some("60000"), AtLeast(100), ReadOnly).internal(),
     known("controller.quorum.append.linger.ms", Int, Some("25"), AtLeast(0), ReadOnly),
-    pub CONTROLLER_QUORUM_AUTO_JOIN_ENABLE: bool = key("controller.quorum.auto.join.enable", Boolean, Some("false"), Any, ReadOnly, "Whether a controller that is not a voter adds itself to the voter set."),
+    pub CONTROLLER_QUORUM_AUTO_JOIN_ENABLE: bool = key("controller.quorum.auto.join.enable", Boolean, Some("false"), Any, ReadOnly, "Whether a controller that is not a voter adds itself to the voter set. If it is unset, only the listed controllers of a new cluster do."),
     pub CONTROLLER_QUORUM_BOOTSTRAP_SERVERS: Text = key("controller.quorum.bootstrap.servers", List, Some(""), Any, ReadOnly, "Controllers through which a node finds the quorum, as host:port."),
     pub CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS: i64 = key("controller.quorum.election.backoff.max.ms", Int, Some("1000"), AtLeast(0), ReadOnly, "The longest wait before a candidate tries again after a split vote."),
     pub CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS: i64 = key("controller.quorum.election.timeout.ms", Int, Some("1000"), AtLeast(0), ReadOnly, "How long a candidate collects votes before it starts over."),

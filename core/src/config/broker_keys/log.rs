@@ -24,7 +24,7 @@ settings! {
     pub COMPRESSION_ZSTD_LEVEL: i64 = key("compression.zstd.level", Int, Some("3"), Between(-131_072, 22), ClusterWide, "The default of the topic config of the same name."),
     known("cordoned.log.dirs", List, Some(""), AnyList { empty: true }, PerBroker),
     pub CREATE_TOPIC_POLICY_CLASS_NAME: Text = known("create.topic.policy.class.name", Class, None, Any, ReadOnly),
-    pub DEFAULT_REPLICATION_FACTOR: i64 = key("default.replication.factor", Int, Some("1"), Any, ReadOnly, "Default replication factor of new topics.").keeps(KeepRule::Larger),
+    pub DEFAULT_REPLICATION_FACTOR: i64 = key("default.replication.factor", Int, Some("1"), Any, ReadOnly, "Default replication factor of new topics. In a new cluster of three brokers, unset means 3.").keeps(KeepRule::Larger),
     pub DELETE_TOPIC_ENABLE: bool = key("delete.topic.enable", Boolean, Some("true"), Any, ReadOnly, "Whether topics can be deleted.").keeps(KeepRule::False),
     pub LOG_CLEANER_BACKOFF_MS: i64 = key("log.cleaner.backoff.ms", Long, Some("15000"), AtLeast(0), ClusterWide, "How often compacted logs are checked for cleaning."),
     pub LOG_CLEANER_DEDUPE_BUFFER_SIZE: i64 = key("log.cleaner.dedupe.buffer.size", Long, Some("134217728"), Any, ClusterWide, "Memory for the keys of one compaction pass, at 24 bytes a key."),

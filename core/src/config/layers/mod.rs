@@ -88,6 +88,8 @@ pub struct Layers<'layers> {
     fixed: &'layers StaticConfig,
     cluster_default: &'layers OverrideMap,
     broker: &'layers OverrideMap,
+    /// The defaults that this cluster has in place of those in the table.
+    built_in: Option<&'layers OverrideMap>,
 }
 
 impl<'layers> Layers<'layers> {
@@ -102,6 +104,14 @@ impl<'layers> Layers<'layers> {
             fixed,
             cluster_default,
             broker,
+            built_in: None,
+        }
+    }
+
+    pub(crate) const fn with_built_in(self, built_in: &'layers OverrideMap) -> Self {
+        Self {
+            built_in: Some(built_in),
+            ..self
         }
     }
 
@@ -144,6 +154,7 @@ impl<'layers> Layers<'layers> {
             self.fixed.agreed(),
         ]
         .into_iter()
+        .chain(self.built_in)
         .flat_map(OverrideMap::keys)
         .any(|name| names.contains(name.as_str()))
     }
@@ -244,9 +255,7 @@ impl<'layers> Layers<'layers> {
             add(name, self.fixed.text(name), ConfigSource::StaticBroker);
         }
         for name in names {
-            let default = broker_key(name)
-                .filter(|key| !DYNAMIC_ONLY.contains(&key.name()))
-                .and_then(ConfigKey::default_text);
+            let default = (self.default_text(name)).filter(|_| !DYNAMIC_ONLY.contains(name));
             add(name, default, ConfigSource::Default);
         }
         // Kafka drops everything before the first entry with the requested name, even effective values.
@@ -358,10 +367,13 @@ impl<'layers> Layers<'layers> {
                 break;
             }
         }
-        (
-            broker_key(name).and_then(ConfigKey::default_text),
-            ConfigSource::Default,
-        )
+        (self.default_text(name), ConfigSource::Default)
+    }
+
+    fn default_text(&self, name: &str) -> Option<&'layers str> {
+        let own = self.built_in.and_then(|defaults| defaults.get(name));
+        own.map(String::as_str)
+            .or_else(|| broker_key(name)?.default_text())
     }
 }
 

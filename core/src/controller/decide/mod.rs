@@ -32,6 +32,7 @@ pub(crate) mod remote_logs;
 mod replace_configs;
 mod replica_dirs;
 mod replica_set;
+pub(crate) mod replication_defaults;
 pub(crate) mod security_configs;
 mod sweep;
 mod topic_name;

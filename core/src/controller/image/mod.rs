@@ -11,6 +11,7 @@ mod cluster;
 mod configs;
 mod credentials;
 mod error;
+pub(crate) mod formation;
 mod index;
 mod links;
 mod manifest;
@@ -45,7 +46,7 @@ use super::records::{
     PartitionV1, Record, TopicV1, VoterV1,
 };
 use crate::{
-    config::{Layers, OverrideMap, StaticConfig},
+    config::{Layers, OverrideMap, StaticConfig, broker_keys},
     ids::{NodeId, TopicIdPartition, TopicName, Uuid},
     sorted::SortedMap,
 };
@@ -449,6 +450,14 @@ impl MetadataImage {
             self.configs.of(&ConfigResource::all_brokers()),
             self.configs.of(&ConfigResource::broker(node_id)),
         )
+        .with_built_in(self.formation())
+    }
+
+    /// Returns the cluster-wide `min.insync.replicas`.
+    pub(crate) fn cluster_min_isr(&self) -> i64 {
+        let configs = self.configs.of(&ConfigResource::all_brokers());
+        let text = configs.get(broker_keys::MIN_INSYNC_REPLICAS.name());
+        text.and_then(|it| it.trim().parse().ok()).unwrap_or(1)
     }
 }
 

@@ -22,12 +22,12 @@ pub(crate) fn is_follower_disk_full(image: &MetadataImage, broker: NodeId) -> bo
     value(image, broker, FOLLOWER_DISK_FULL).is_some()
 }
 
-/// Returns the highest cluster-wide `min.insync.replicas` that was ever in effect, given the `current` one.
-pub(crate) fn highest_min_isr(image: &MetadataImage, current: i64) -> i64 {
+/// Returns the highest cluster-wide `min.insync.replicas` that was ever in effect.
+pub(crate) fn highest_min_isr(image: &MetadataImage) -> i64 {
     let brokers = image.brokers().keys();
     brokers
         .filter_map(|broker| value(image, *broker, HIGHEST_MIN_ISR)?.parse().ok())
-        .fold(current, i64::max)
+        .fold(image.cluster_min_isr(), i64::max)
 }
 
 fn value<'a>(image: &'a MetadataImage, broker: NodeId, name: &str) -> Option<&'a str> {

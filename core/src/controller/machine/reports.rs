@@ -2,12 +2,16 @@
 
 use super::Controller;
 use crate::{
-    config::{OverrideMap, broker_keys},
+    config::OverrideMap,
     controller::{
         Capability,
-        image::published::{HIGHEST_MIN_ISR, highest_min_isr},
+        decide::replication_defaults::follow_brokers,
+        image::{
+            MetadataImage,
+            published::{HIGHEST_MIN_ISR, highest_min_isr},
+        },
         messages::{BrokerHeartbeatRequestData, BrokerHeartbeatResponseData},
-        records::{BrokerDefaultsV1, METADATA_VERSION, METADATA_VERSION_MAX},
+        records::{BrokerDefaultsV1, METADATA_VERSION, METADATA_VERSION_MAX, Record},
     },
     ids::NodeId,
     protocol::{
@@ -56,23 +60,27 @@ impl Controller {
         else {
             return;
         };
-        let mut published = report.defaults.clone();
-        let min_isr =
-            (image.layers(&self.fixed, self.node_id)).get(broker_keys::MIN_INSYNC_REPLICAS);
-        let highest = highest_min_isr(image, min_isr.unwrap_or(1));
-        if highest > 1 {
-            published.insert(HIGHEST_MIN_ISR.to_owned(), highest.to_string());
-        }
-        let is_new = image.broker_defaults(broker_id) != Some(&published);
-        let values = is_new.then(|| published.into_iter().collect());
+        let (defaults, can_publish) = (
+            report.defaults.clone(),
+            image.supports(Capability::BrokerDefaults),
+        );
         leading.reports.insert(broker_id, report);
-        if !image.supports(Capability::BrokerDefaults) {
+        if !can_publish {
             let reports = leading.reports.iter();
             let defaults = reports.map(|(broker, report)| (*broker, report.defaults.clone()));
             response.set_payload(&RelayedDefaults(defaults.collect()));
-        } else if let Some(values) = values {
-            let record = BrokerDefaultsV1 { broker_id, values };
-            leading.append(vec![record.into()], &mut self.outputs);
+            return;
+        }
+
+        if let Some(record) = publication(&leading.speculative, broker_id, &defaults) {
+            leading.append(vec![record], &mut self.outputs);
+        }
+        let records = follow_brokers(&leading.speculative, &self.fixed);
+        if !records.is_empty() {
+            leading.append(records, &mut self.outputs);
+            // A raised min ISR enters the history at once, so that it is not raised again if an operator lowers it.
+            let record = publication(&leading.speculative, broker_id, &defaults);
+            leading.append(Vec::from_iter(record), &mut self.outputs);
         }
     }
 
@@ -89,4 +97,17 @@ impl Controller {
     pub(crate) fn set_agreed(&mut self, agreed: OverrideMap) {
         self.fixed.set_agreed(agreed);
     }
+}
+
+/// Returns the record that publishes a broker's defaults and the highest min ISR so far, unless the metadata has them.
+fn publication(image: &MetadataImage, broker_id: NodeId, defaults: &OverrideMap) -> Option<Record> {
+    let mut published = defaults.clone();
+    let highest = highest_min_isr(image);
+    if highest > 1 {
+        published.insert(HIGHEST_MIN_ISR.to_owned(), highest.to_string());
+    }
+    (image.broker_defaults(broker_id) != Some(&published)).then(|| {
+        let values = published.into_iter().collect();
+        BrokerDefaultsV1 { broker_id, values }.into()
+    })
 }

@@ -90,17 +90,18 @@ fn disks_stay_bounded_while_a_follower_is_down() {
 }
 
 #[test]
-fn min_isr_that_only_the_brokers_have_fails_the_check() {
+fn min_isr_that_only_some_brokers_have_fails_the_check() {
     let dir = temp_dir();
     let mut cluster = Separate::new(dir.path(), 1, SETTINGS);
-    for broker in &cluster.brokers {
-        broker.site.configure("min.insync.replicas=2");
-    }
     cluster.start();
+    let broker = &mut cluster.brokers[0];
+    broker.site.configure("min.insync.replicas=3");
+    assert!(broker.stop().success());
+    broker.start();
     let nodes = Nodes::brokers_of(&cluster);
     nodes.create("orders", 1, "");
-    let remedy = "config set min.insync.replicas=2";
-    Status::await_failed(nodes.addresses()[0], &[], &["but 1 applies", remedy]);
+    let remedy = "config set min.insync.replicas=3";
+    Status::await_failed(nodes.addresses()[0], &[], &["but 2 applies", remedy]);
     assert_ready(nodes.0.iter().copied());
 
     nodes.run(remedy);

@@ -215,7 +215,7 @@ pub(crate) fn kafka_tool(setting: &Setting) -> String {
         );
     };
     let [ports @ .., unused] = sorted_ports::<4>();
-    let quorum = bootstrap_servers(&ports[..2]);
+    let quorum = bootstrap_servers(&ports[..2]) + "\ncontroller.quorum.auto.join.enable=false";
     let mut nodes = start_all(setting, "controller", &ports, &quorum);
     let mut broker = Member::new(setting, 4, "broker", unused, &quorum);
     broker.await_ready();
@@ -278,14 +278,7 @@ pub(crate) fn with_voter_list(setting: &Setting) -> String {
 
 pub(crate) fn with_bootstrap_servers(setting: &Setting) -> String {
     let ports = sorted_ports();
-    replace_and_move(
-        setting,
-        ports,
-        &format!(
-            "{}\ncontroller.quorum.auto.join.enable=true",
-            bootstrap_servers(&ports[..3])
-        ),
-    )
+    replace_and_move(setting, ports, &bootstrap_servers(&ports[..3]))
 }
 
 /// Replaces every disk in turn, changes a port, and then wipes a majority.

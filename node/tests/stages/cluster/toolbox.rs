@@ -74,7 +74,7 @@ pub(crate) fn admin_commands(subject: &Subject) -> String {
              sasl.enabled.mechanisms=SCRAM-SHA-512\nlistener.name.scram.scram-sha-512.sasl.jaas.config=\
              org.apache.kafka.common.security.scram.ScramLoginModule required;\nsuper.users=User:ANONYMOUS\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nauto.leader.rebalance.enable=false\n\
-             seedlog.balance.auto.enable=false\ntransaction.partition.verification.enable=false\n\
+             controller.quorum.auto.join.enable=false\nseedlog.balance.auto.enable=false\ntransaction.partition.verification.enable=false\n\
              transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\ntransaction.state.log.num.partitions=1\n",
             [ports[4], ports[5]].map(|it| it.to_string()).join(",")
         );
