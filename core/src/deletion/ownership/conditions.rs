@@ -49,6 +49,10 @@ impl Ownership {
                 "the metadata was restored and the original cluster may still run",
                 &format!("run: {command}"),
             )),
+            Access::Unconfirmed => Some(not_owned(
+                "a broker has started while the store rejects writes, and cannot see whether another cluster with this id uses it",
+                &format!("or there never was one, run: {command}"),
+            )),
             Access::Empty => Some(differs(
                 "has none of the committed objects",
                 &format!(" as before, or if its objects are gone for good, run: {command}"),

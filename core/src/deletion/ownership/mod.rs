@@ -13,12 +13,13 @@
 //! | a claim that the metadata does not know | `Claimed` | newer metadata, or a forced quorum and a takeover |
 //! | no trace of the committed segments | `Empty` | the right store, or a takeover |
 //! | no claim was committed since this broker's start | `Pending` | another broker's claim, or its own after the watch |
+//! | the store keeps rejecting that claim, and has taken none since this broker's start | `Unconfirmed` | its PUT, or a takeover |
 //! | that claim or most markers are not in the store, which keeps rejecting them | `Unwritable` | their PUTs |
 //! | they are not in the store | `Unshared` | their PUTs |
 //! | none of these | `Granted` | the lease, unless a survey renews it |
 //!
 //! Only deletions make room in a full store, so they go on in `Unwritable`. Two clusters that cannot write cannot see each other,
-//! which leaves a copy that starts meanwhile undetected until there is room.
+//! so a broker that starts meanwhile may belong to a copy, and only the operator can tell.
 //!
 //! The caller must call [`Ownership::tick`] periodically, and pass the claims of [`Ownership::take_claim`] to the controller.
 
@@ -99,6 +100,7 @@ enum Access {
     /// Also the state before the first survey.
     #[default]
     Pending,
+    Unconfirmed,
     Unwritable,
     Unshared {
         /// The registered brokers whose markers the store has.
@@ -345,6 +347,7 @@ impl Ownership {
         let markers = survey.marks.iter().filter(is_marker).count();
         if survey.newest_claim() <= inherited || markers * 2 <= standing.image.brokers().len() {
             return match self.is_unwritable(standing, survey) {
+                true if self.may_be_copy(standing, survey) => Access::Unconfirmed,
                 true => Access::Unwritable,
                 false => Access::Unshared { markers },
             };
@@ -361,13 +364,19 @@ impl Ownership {
         // An original that can write shows its next claim during this wait.
         let has_waited = match self.access {
             Access::Unshared { .. } => self.has_lasted(standing.now),
-            access => access == Access::Unwritable,
+            access => matches!(access, Access::Unconfirmed | Access::Unwritable),
         };
         // Without this, a read-only directory under a lost mount would pass for a full store.
         let has_own_objects = survey.claims().next().is_some()
             || survey.has_committed_object
             || !standing.image.remote.has_segments();
         self.has_last_put_failed && has_waited && has_own_objects
+    }
+
+    /// Returns whether neither the store nor the operator has confirmed a claim that a copy of the cluster would lack.
+    fn may_be_copy(&self, standing: &Standing<'_>, survey: &Survey) -> bool {
+        let confirmed = survey.newest_claim().max(standing.last_void_claim());
+        self.claims.inherited > 0 && confirmed <= self.claims.inherited
     }
 
     fn put_missing_marks(&mut self, standing: &Standing<'_>, store: &mut Store, survey: &Survey) {

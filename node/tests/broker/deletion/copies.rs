@@ -30,7 +30,7 @@ fn fill(original: &Nodes<'_>) -> Topics {
     Topics { orders, archive }
 }
 
-fn copy_disk(from: &Site, to: &Site) {
+pub(super) fn copy_disk(from: &Site, to: &Site) {
     let mut command = Command::new("cp");
     command
         .arg("-a")

@@ -14,10 +14,14 @@ use seedlog_test_support::{
 };
 
 use super::{
-    NODES, Nodes, Topic, segments, single_node,
+    NODES, Nodes, Topic,
+    copies::copy_disk,
+    segments, single_node,
     stores::{OFFLOADED, TIERED},
     trio, value,
 };
+
+const UNCONFIRMED: &str = "has started while the store rejects writes";
 
 fn chunks(s3: &MockS3) -> BTreeSet<String> {
     let mut keys: BTreeSet<_> = s3.state().objects.keys().cloned().collect();
@@ -115,7 +119,36 @@ fn full_bucket_can_be_emptied_after_a_restart_of_all_nodes() {
         s3.state().is_full = true;
         trio.kill(&NODES);
         trio.start(&NODES);
+        let nodes = Nodes::of(trio);
+        nodes.run_remedy(&nodes.await_warning("store_not_owned", &[UNCONFIRMED], || {}));
     });
+}
+
+#[test]
+fn copy_that_starts_on_a_full_bucket_deletes_nothing() {
+    let (dir, s3) = (temp_dir(), MockS3::start());
+    let [first, second] = ["original", "copy"].map(|name| {
+        let mut site = single_node(&dir.path().join(name), "");
+        s3.store().attach(&mut site);
+        site
+    });
+    let (original, copy) = (Nodes(vec![&first]), Nodes(vec![&second]));
+    let process = first.start();
+    let archive = Uploaded::new(&original, &s3, "archive", OFFLOADED);
+    original.await_deleted(archive.topic, 900);
+
+    s3.state().is_full = true;
+    original.await_warning("store_failed", &["QuotaExceeded"], || {});
+    process.pause();
+    copy_disk(&first, &second);
+    process.resume();
+
+    let _copy = second.start();
+    copy.run("topic delete archive");
+    copy.await_warning("store_not_owned", &[UNCONFIRMED], || {
+        assert_eq!(chunks(&s3), archive.chunks, "the copy deleted objects");
+    });
+    original.assert_holds(archive.topic, 0..1000);
 }
 
 #[test]

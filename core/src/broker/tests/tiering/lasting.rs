@@ -9,12 +9,23 @@ use crate::{
         health::ConditionKind,
         messages::{ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic},
     },
+    test_requests::set_config_request,
 };
 
 impl Cluster {
-    fn restart_all(&mut self) {
+    /// Restarts all nodes beside a full store, and runs the command by which the operator says that they are no copy.
+    fn restart_and_confirm(&mut self) {
         (0..3).for_each(|at| self.net.kill(at));
         (0..3).for_each(|at| self.net.start(at));
+        self.run(30);
+        let warning = &self.net.messages(0, ConditionKind::StoreNotOwned)[0];
+        let (name, number) = warning.rsplit(' ').next().unwrap().split_once('=').unwrap();
+        let request = set_config_request("", name, number);
+        assert_eq!(
+            self.net.round_trip(0, 1, &request).responses[0].error_code,
+            0
+        );
+        self.run(30);
     }
 }
 
@@ -26,8 +37,7 @@ fn full_store_loses_its_expired_objects_also_after_a_restart() {
         cluster.fill();
         cluster.denied_puts = Some(denied);
         if restarts {
-            cluster.restart_all();
-            cluster.run(30);
+            cluster.restart_and_confirm();
         }
         let leader = cluster.net.leader(0, "orders").unwrap();
         let before = cluster.segment_keys().len();
@@ -49,8 +59,7 @@ fn full_store_loses_a_deleted_topic_after_a_restart() {
     let mut cluster = Cluster::tiered();
     cluster.fill();
     cluster.denied_puts = Some("");
-    cluster.restart_all();
-    cluster.run(30);
+    cluster.restart_and_confirm();
     let delete = DeleteTopicsRequestData::default().with_topic_names(vec![text("orders")]);
     cluster.net.round_trip(0, 5, &delete.with_timeout_ms(5_000));
     cluster.run(5);
@@ -63,8 +72,7 @@ fn disks_are_freed_after_a_restart_beside_a_full_store() {
     assert_eq!(cluster.create("orders", &TIERED[..1]), 0);
     cluster.fill();
     cluster.denied_puts = Some("");
-    cluster.restart_all();
-    cluster.run(30);
+    cluster.restart_and_confirm();
     cluster.alter(&TIERED[1..]);
     cluster.run(5);
     assert_eq!((cluster.local_start(0), cluster.local_start(1)), (6, 6));
