@@ -61,7 +61,7 @@ pub(super) fn java_order(text: &str) -> Vec<u16> {
     text.encode_utf16().collect()
 }
 
-fn drop_empty(value: &mut Value) {
+pub(super) fn drop_empty(value: &mut Value) {
     if let Value::Object(fields) = value {
         fields.retain(|_, it| !is_empty(it));
     }

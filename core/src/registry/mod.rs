@@ -10,6 +10,7 @@
 //! | `store` | the state that the records describe |
 //! | `decide` | turns a command into records and a reply |
 //! | `annotations`, `guid` | metadata and rule sets, and the hash that names a schema in a record header |
+//! | `inheritance` | the metadata and rule set that a version takes from its predecessor |
 //! | `contexts`, `unsupported` | what another registry has, and this one lacks |
 //! | `api` | turns a REST request into commands and a response |
 
@@ -20,6 +21,7 @@ mod contexts;
 mod decide;
 mod error;
 mod guid;
+mod inheritance;
 mod model;
 mod records;
 mod store;

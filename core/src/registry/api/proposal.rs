@@ -16,7 +16,10 @@ use super::{
 use crate::{
     registry::{
         Code, Command, Compatibility, Content, Digest, Mode, Registration, Reply, Subject, Version,
-        annotations, contexts::unqualified, unsupported::unsupported_settings,
+        annotations,
+        contexts::unqualified,
+        inheritance::{Fit, Inheritance},
+        unsupported::unsupported_settings,
     },
     sorted::StableSort,
 };
@@ -49,31 +52,26 @@ pub(super) async fn register(request: &Request<'_, impl Host>, name: &str) -> Re
             id.is_none_or(|id| id == it.id) && version.is_none_or(|number| number == it.number)
         };
         let candidates: Vec<Version> = live.iter().copied().filter(is_wanted).collect();
-        if let Some(same) = proposal.find(&candidates).await? {
+        if let Some(same) = proposal.find_identical(&candidates) {
             return existing(request, name, same).await;
         }
+        let Some(inheritance) = inheritance(request, &subject).await? else {
+            continue;
+        };
+        if let Some((Fit::Exact | Fit::Inherited, same)) =
+            proposal.find(&candidates, &inheritance).await?
+        {
+            return existing(request, name, same).await;
+        }
+        inheritance.apply(&mut proposal.content);
+
         // The leader rejects a registration that the mode does not permit.
         if subject.mode() == Mode::Readwrite {
-            let reasons = proposal
-                .incompatibilities(subject.compatibility(), &live)
-                .await?;
-            if !reasons.is_empty() {
-                // The reasons name the fields and types of stored versions.
-                let reasons = match request.may(Permission::Read, name).await? {
-                    true => reasons.join("; "),
-                    false => "the reasons need Read on the subject".to_owned(),
-                };
-                let level = json!(subject.compatibility());
-                return Err(failure(
-                    INCOMPATIBLE,
-                    format!(
-                        "The schema is incompatible with subject '{name}' at level {level}: {reasons}"
-                    ),
-                ));
-            }
+            require_compatible(&mut proposal, &subject, &live).await?;
         }
         // Nothing may fail after the write.
         let response = reads::formatted(request, proposal.content.clone()).await?;
+        let response = readable(request, name, response).await?;
         let digest = proposal.content.digest();
         let registration = Registration {
             stamp: subject.stamp(),
@@ -103,9 +101,60 @@ pub(super) async fn register(request: &Request<'_, impl Host>, name: &str) -> Re
     }
 }
 
-/// Without Read, the caller gets only the annotations that it sent.
+async fn require_compatible(
+    proposal: &mut Proposal<'_, impl Host>,
+    subject: &Subject,
+    live: &[Version],
+) -> Result<()> {
+    let (name, level) = (&subject.name, subject.compatibility());
+    let reasons = proposal.incompatibilities(level, live).await?;
+    if reasons.is_empty() {
+        return Ok(());
+    }
+
+    // The reasons name the fields and types of stored versions.
+    let reasons = match proposal.request.may(Permission::Read, name).await? {
+        true => reasons.join("; "),
+        false => "the reasons need Read on the subject".to_owned(),
+    };
+    let level = json!(level);
+    Err(failure(
+        INCOMPATIBLE,
+        format!("The schema is incompatible with subject '{name}' at level {level}: {reasons}"),
+    ))
+}
+
+/// Returns `None` if the latest version has been deleted permanently since the subject was read.
+async fn inheritance(
+    request: &Request<'_, impl Host>,
+    subject: &Subject,
+) -> Result<Option<Inheritance>> {
+    // An import stores what it is given, and the read-only modes store nothing.
+    if subject.mode() != Mode::Readwrite {
+        return Ok(Some(Inheritance::default()));
+    }
+    let latest = match subject.version(None, false) {
+        Ok(latest) => match request.leader().content(latest.id).await {
+            Err(error) if error.is(Code::SchemaNotFound) => return Ok(None),
+            content => content?,
+        },
+        Err(_) => Content::default(),
+    };
+    let last = subject.versions.last().map_or(0, |it| it.number);
+    Ok(Some(Inheritance::new(latest, last.saturating_add(1))))
+}
+
 async fn existing(request: &Request<'_, impl Host>, name: &str, version: Version) -> Result<Value> {
-    let mut response = reads::describe(request, name, version).await?;
+    let response = reads::describe(request, name, version).await?;
+    readable(request, name, response).await
+}
+
+/// Without Read, the caller gets only the annotations that it sent.
+async fn readable(
+    request: &Request<'_, impl Host>,
+    name: &str,
+    mut response: Value,
+) -> Result<Value> {
     if !request.may(Permission::Read, name).await?
         && let Some(fields) = response.as_object_mut()
     {
@@ -123,15 +172,22 @@ pub(super) async fn look_up(request: &Request<'_, impl Host>, name: &str) -> Res
         return Err(reads::schema_not_found());
     }
     let mut proposal = Proposal::read(request, &subject).await?;
-    let mut found = proposal.find(&versions).await?;
+    if let Some(same) = proposal.find_identical(&versions) {
+        return reads::describe(request, name, same).await;
+    }
+
+    // Any fit will do: a serialiser sends no annotations, and must still find the version that has them.
+    let inheritance = inheritance(request, &subject).await?.unwrap_or_default();
+    let mut found = proposal.find(&versions, &inheritance).await?;
     if found.is_none() && !proposal.normalize && subject.config().normalize == Some(true) {
         // The proposal kept its layout, but this client cannot register that, and top-level messages do not need it.
         let schema = Arc::clone(&proposal.schema);
         proposal.content.text = request.host.compute(move || schema.canonical(true)).await?;
         proposal.normalize = true;
-        found = proposal.find(&versions).await?;
+        found = proposal.find(&versions, &inheritance).await?;
     }
-    reads::describe(request, name, found.ok_or_else(reads::schema_not_found)?).await
+    let (_, version) = found.ok_or_else(reads::schema_not_found)?;
+    reads::describe(request, name, version).await
 }
 
 /// Checks against one version, or as a registration would.
@@ -245,12 +301,18 @@ impl<'a, H: Host> Proposal<'a, H> {
         })
     }
 
-    /// Finds the schema among `versions`, which another registry may have stored in another layout.
-    async fn find(&mut self, versions: &[Version]) -> Result<Option<Version>> {
+    fn find_identical(&self, versions: &[Version]) -> Option<Version> {
         let digest = self.content.digest();
-        if let Some(same) = versions.iter().rfind(|it| it.digest == digest) {
-            return Ok(Some(*same));
-        }
+        versions.iter().rfind(|it| it.digest == digest).copied()
+    }
+
+    /// Finds the schema among `versions`, which another registry may have stored in another layout. Of those whose annotations fit
+    /// best, it returns the newest.
+    async fn find(
+        &mut self,
+        versions: &[Version],
+        inheritance: &Inheritance,
+    ) -> Result<Option<(Fit, Version)>> {
         if versions.is_empty() {
             return Ok(None);
         }
@@ -265,6 +327,7 @@ impl<'a, H: Host> Proposal<'a, H> {
             (is_inlined || it.references == own_references)
                 && it.identity.is_none_or(|it| it == wanted)
         };
+        let mut best: Option<(Fit, Version)> = None;
         for &version in versions.iter().rev() {
             // The cache only rules versions out: a match needs this caller's permissions on the references.
             let cached = known.get(version, self.normalize);
@@ -275,7 +338,9 @@ impl<'a, H: Host> Proposal<'a, H> {
                 Err(error) if error.is(Code::SchemaNotFound) => continue,
                 stored => stored?,
             };
-            let is_candidate = !self.differs_beyond_text(&stored);
+            let fit = inheritance.fit(&self.content, &stored, version.number);
+            let is_candidate =
+                stored.schema_type == self.content.schema_type && fit > best.map(|it| it.0);
             let mut found = cached.unwrap_or_else(|| Fingerprint {
                 references: hash_references(&stored),
                 identity: None,
@@ -285,10 +350,13 @@ impl<'a, H: Host> Proposal<'a, H> {
             }
             known.insert(version, self.normalize, found);
             if is_candidate && found.identity == Some(wanted) {
-                return Ok(Some(version));
+                best = fit.map(|fit| (fit, version));
+                if fit == Some(Fit::Exact) {
+                    break;
+                }
             }
         }
-        Ok(None)
+        Ok(best)
     }
 
     /// Returns `None` if the schema is invalid, or has a reference that the caller cannot read.
@@ -300,14 +368,6 @@ impl<'a, H: Host> Proposal<'a, H> {
             Err(error) if unusable.into_iter().any(|it| error.is(it)) => Ok(None),
             found => found.map(Some),
         }
-    }
-
-    /// A serialiser sends no annotations, and must still find the version that has them.
-    fn differs_beyond_text(&self, stored: &Content) -> bool {
-        let own = &self.content;
-        let differs = |name: &str| annotations::read(own, name) != annotations::read(stored, name);
-        own.schema_type != stored.schema_type
-            || own.annotations.iter().any(|(name, _)| differs(name))
     }
 
     /// Returns the conflicts with the newest incompatible version. Fails if the schema is not valid as a new one.

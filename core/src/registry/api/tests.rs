@@ -216,6 +216,79 @@ fn registration_is_checked_again_after_a_concurrent_one() {
     node.check("POST /subjects/a/versions x,y,z => {'version':3}");
 }
 
+const MASK: &str = "'ruleSet':{'domainRules':[{'name':'mask','type':'CEL_FIELD'}]}";
+const OWNER: &str = "'metadata':{'properties':{'owner':'hr'}}";
+
+#[test]
+fn a_version_inherits_each_annotation_that_it_does_not_name() {
+    Node::default().check(&format!(
+        "POST /subjects/a/versions {{'schema':'x',{MASK},{OWNER}}} => {{'version':1}}
+        POST /subjects/a/versions x,y => {{'id':2,'version':2,{MASK},{OWNER}}}
+        GET /schemas/ids/2 => {{{MASK},{OWNER}}}
+        POST /subjects/a/versions x,y => {{'version':2}}
+        POST /subjects/a/versions x => {{'version':1}}
+        POST /subjects/a/versions {{'schema':'x,y','metadata':{{}}}} => {{'version':3,{MASK},'metadata':{{}}}}
+        POST /subjects/a/versions {{'schema':'x,y','ruleSet':{{}}}} => {{'version':4,'ruleSet':{{}}}}
+        POST /subjects/a/versions x,y,z => {{'version':5,'ruleSet':{{}},'metadata':{{}}}}
+        POST /subjects/b/versions x,y => {{'ruleSet':null}}"
+    ));
+}
+
+#[test]
+fn only_the_latest_live_version_passes_annotations_on_and_not_to_an_import() {
+    let node = Node::default();
+    node.check(&format!(
+        "POST /subjects/a/versions {{'schema':'x',{MASK}}} => {{'version':1}}
+        POST /subjects/a/versions {{'schema':'x',{OWNER},'ruleSet':{{}}}} => {{'version':2}}
+        DELETE /subjects/a/versions/2 => 2
+        POST /subjects/a/versions x,y => {{'version':3,{MASK},'metadata':null}}
+        PUT /mode/a?force=true {{'mode':'IMPORT'}} => {{}}
+        POST /subjects/a/versions {{'schema':'x,y,z','id':9,'version':4}} => {{'id':9,'ruleSet':null}}
+        POST /subjects/b/versions x => {{'version':1}}"
+    ));
+    let rival =
+        "POST /subjects/b/versions {'schema':'x','metadata':{'properties':{'owner':'hr'}}} => {}";
+    node.rival.set(Some(rival));
+    node.check(&format!(
+        "POST /subjects/b/versions x,y => {{'version':3,{OWNER}}}"
+    ));
+}
+
+#[test]
+fn a_bare_schema_means_its_bare_version_and_else_the_one_with_the_latest_rules() {
+    Node::default().check(&format!(
+        "PUT /config {{'compatibility':'NONE'}} => {{}}
+        POST /subjects/a/versions x,y => {{'version':1}}
+        POST /subjects/a/versions {{'schema':'z',{OWNER}}} => {{'version':2}}
+        POST /subjects/a/versions {{'schema':'x,y',{MASK}}} => {{'version':3,{OWNER}}}
+        POST /subjects/a/versions y,x => {{'version':1}}
+        POST /subjects/a y,x => {{'version':1}}
+        POST /subjects/a z => {{'version':2}}
+        POST /subjects/a/versions z => {{'version':4,{MASK},{OWNER}}}
+        POST /subjects/a/versions {{'schema':'z','ruleSet':{{}}}} => {{'version':5}}
+        POST /subjects/a/versions {{'schema':'w',{MASK}}} => {{'version':6}}
+        POST /subjects/a z => {{'version':4}}"
+    ));
+}
+
+#[test]
+fn the_version_property_follows_the_version_and_hides_no_schema() {
+    let numbered = |it: i32| format!("'metadata':{{'properties':{{'confluent:version':'{it}'}}}}");
+    let [first, second, third] = [1, 2, 3].map(numbered);
+    Node::default().check(&format!(
+        "POST /subjects/a/versions {{'schema':'x',{third},{MASK}}} => {{'version':1,{first}}}
+        POST /subjects/a/versions x,y => {{'version':2,{second},{MASK}}}
+        POST /subjects/a/versions x,y => {{'version':2}}
+        POST /subjects/a/versions x => {{'version':1}}
+        POST /subjects/a/versions {{'schema':'x,y',{third}}} => {{'version':3,{third},{MASK}}}
+        POST /subjects/a/versions {{'schema':'x,y',{third}}} => {{'version':3}}
+        POST /subjects/a {{'schema':'x,y',{second}}} => {{'version':2}}
+        POST /subjects/b/versions x => {{'version':1}}
+        POST /subjects/b {{'schema':'x',{first}}} => {{'version':1}}
+        POST /subjects/b {{'schema':'x',{second}}} => 40403"
+    ));
+}
+
 #[test]
 fn metadata_selects_versions_in_any_spelling() {
     Node::default().check(
@@ -450,7 +523,8 @@ fn responses_reveal_nothing_of_an_unreadable_subject() {
     node.check(
         "POST /subjects/a x,secret => 40403
         GET /schemas/ids/1?subject=base => {'subject':'copy'}
-        POST /subjects/base/versions secret,y => {'id':3,'metadata':null}",
+        POST /subjects/base/versions secret,y => {'id':3,'metadata':null}
+        POST /subjects/base/versions secret,y,w => {'version':3,'metadata':null}",
     );
     let error = node.call("POST /subjects/base/versions z").unwrap_err();
     assert!(error.code == 409 && !error.message.contains("secret"));
