@@ -72,8 +72,10 @@ impl Broker {
                 ClusterEvent::Changed(change) if self.serves_partitions() => self.apply(&change),
                 ClusterEvent::Changed(_) => {}
                 ClusterEvent::Bootstrapping => self.write_first_identity(),
-                ClusterEvent::Reloaded if self.serves_partitions() => self.reload(),
-                ClusterEvent::Reloaded => {}
+                ClusterEvent::Reloaded => self.reload(),
+                ClusterEvent::Credential(user) => {
+                    (self.frontend.authenticator.stored).on_credential_changed(&user);
+                }
                 ClusterEvent::RemoteLog(id, index) => self.on_remote_logs_committed(id, index),
                 ClusterEvent::Mirror(id, index) => self.on_mirrors_committed(id, index),
                 ClusterEvent::Bootstrapped(cluster_id) => {
@@ -169,6 +171,11 @@ impl Broker {
 
     /// A snapshot replaced all metadata.
     fn reload(&mut self) {
+        self.frontend.authenticator.stored.on_snapshot();
+        if !self.serves_partitions() {
+            return;
+        }
+
         self.refresh_settings();
         self.address_brokers();
         let (replicas, mut env) = self.replicas();

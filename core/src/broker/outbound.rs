@@ -13,7 +13,9 @@ use crate::{
     id_ranges::PEER_CONNECTIONS,
     ids::{ConnectionId, NodeId},
     mirror::Mirrors,
-    peer::{Answer, Call, CallError, CallId, Lane, PeerConfig, PeerOutput, Peers},
+    peer::{
+        Answer, CLIENT_ID_PREFIX, Call, CallError, CallId, Lane, PeerConfig, PeerOutput, Peers,
+    },
     protocol::Listener,
     raft,
     replica_manager::LeaderCall,
@@ -49,7 +51,7 @@ impl Outbound {
     pub(super) fn new(node: NodeId, seed: u64, logins: PeerLogins) -> Self {
         Self {
             peers: Peers::new(
-                PeerConfig::new(&format!("broker-{node}")),
+                PeerConfig::new(&format!("{CLIENT_ID_PREFIX}{node}")),
                 seed,
                 PEER_CONNECTIONS,
             ),

@@ -46,6 +46,8 @@ pub(crate) enum ClusterEvent {
     Changed(Change),
     /// The committed image was replaced as a whole.
     Reloaded,
+    /// A committed SCRAM credential of this user was set or deleted.
+    Credential(String),
     /// The committed remote log of a partition changed.
     RemoteLog(Uuid, i32),
     /// The committed state of a mirror topic, or of one of its partitions, changed.

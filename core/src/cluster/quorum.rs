@@ -7,7 +7,7 @@ use super::{
     registration::RegistrationChange,
 };
 use crate::{
-    controller::{features::Capability, image::Change},
+    controller::{features::Capability, image::Change, records::Record},
     event::Event,
     ids::{NodeId, Offset},
     peer::{self, CallError},
@@ -200,7 +200,17 @@ impl Cluster {
             .extend(changes.into_iter().map(ClusterEvent::Changed));
         self.report_remote_logs(&records);
         self.report_mirrors(&records);
+        self.report_credentials(&records);
         self.on_image_changed()
+    }
+
+    fn report_credentials(&mut self, records: &[Record]) {
+        let users = records.iter().filter_map(|record| match record {
+            Record::ScramCredential(it) => Some(it.user.clone()),
+            Record::RemoveScramCredential(it) => Some(it.user.clone()),
+            _ => None,
+        });
+        self.events.extend(users.map(ClusterEvent::Credential));
     }
 
     /// Checks the committed image for the cluster id and for changes to this broker's registration.
@@ -256,7 +266,7 @@ impl Cluster {
 
     /// Appends records as if the active controller had decided on them.
     #[cfg(test)]
-    pub(crate) fn append_records(&mut self, records: Vec<crate::controller::records::Record>) {
+    pub(crate) fn append_records(&mut self, records: Vec<Record>) {
         self.controller.append_own(records);
     }
 

@@ -396,7 +396,7 @@ fn step(
                 return Err(Rejection::new("re-authentication cannot change the user"));
             }
             if let Some(used) = used {
-                access.on_login(now, connection, name, used);
+                access.on_login(now, (connection, listener), name, used);
             }
             let configured = Some(listener.mechanisms[&mechanism]).filter(|millis| *millis > 0);
             let lifetime_ms = configured.into_iter().chain(valid_ms).min().unwrap_or(0);
@@ -459,7 +459,7 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
     }
 }
 
-pub(super) fn reject(
+fn reject(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     connection: ConnectionId,
@@ -476,7 +476,7 @@ fn close(frontend: &mut Frontend, services: &mut Services<'_>, connection: Conne
     frontend.on_closed(connection, services.outputs);
 }
 
-fn report(
+pub(super) fn report(
     frontend: &Frontend,
     services: &mut Services<'_>,
     connection: ConnectionId,

@@ -86,6 +86,7 @@ impl Frontend {
                 self.respond(services, call, response);
             }
             RequestBody::AlterUserScramCredentials(request) => {
+                self.authenticator.stored.on_alteration(call.token);
                 to_controller!(AnyRequest::AlterCredentials(request))
             }
             RequestBody::CreateDelegationToken(_)

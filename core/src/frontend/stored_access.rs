@@ -7,19 +7,26 @@
 //!
 //! By default there is no limit. A node cannot tell its own partition from the loss of the quorum, and that must not stop clients.
 //!
-//! A login is *unconfirmed* until the metadata is known to have been current after it. Its connection is closed if the credential
-//! turns out to be revoked, and its request to change the cluster waits, because the controller trusts a forwarded principal.
+//! A connection is closed once the credential of its login has been changed or deleted. There are two exceptions:
+//!
+//! - The connection that makes the change gets its response first.
+//! - Another node stays connected if it has logged in as the user of this node's own settings. It could not connect again until its
+//!   restart, so replication would stop.
+//!
+//! A login is *unconfirmed* until the metadata is known to have been current after it. Its request to change the cluster waits,
+//! because the controller trusts a forwarded principal.
 
-use super::{Decoded, Frontend, Services, Step, authentication};
+use super::{Decoded, Frontend, RequestToken, Services, Step, authentication};
 use crate::{
     acl::Authorizer,
     config::{Layers, StaticConfig, broker_keys},
     ids::ConnectionId,
+    peer::CLIENT_ID_PREFIX,
     planted::{Planted, PlantedSet},
     protocol::{ApiKey, Listener},
     raft::{Freshness, Raft},
     security::{Credential, ListenerSecurity, Mechanism, Scram},
-    sorted::SortedMap,
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -34,12 +41,22 @@ pub(super) enum LoginCheck {
     Fails(String),
 }
 
+/// A connection's login with a stored credential.
 #[derive(Debug)]
-struct Unconfirmed {
-    at: Instant,
+struct Login {
     user: String,
     scram: Scram,
     credential: Credential,
+    /// The nodes log in to this listener as this user.
+    is_user_of_nodes: bool,
+    is_node: bool,
+    /// The connection's last request to change credentials.
+    alteration: Option<RequestToken>,
+}
+
+#[derive(Debug)]
+struct Unconfirmed {
+    at: Instant,
     held: Option<Box<Decoded>>,
 }
 
@@ -49,7 +66,12 @@ pub(crate) struct StoredAccess {
     is_used: bool,
     staleness_ms_max: u64,
     freshness: Freshness,
+    logins: SortedMap<ConnectionId, Login>,
+    /// The keys of `logins` by user, so that a change costs nothing for the connections of others.
+    connections: SortedMap<String, SortedSet<ConnectionId>>,
     unconfirmed: SortedMap<ConnectionId, Unconfirmed>,
+    /// The logins whose credential may have changed since their last check.
+    unchecked: SortedSet<ConnectionId>,
 }
 
 impl StoredAccess {
@@ -61,7 +83,10 @@ impl StoredAccess {
                 || mechanisms.any(|it| matches!(it, Mechanism::Scram(_))),
             staleness_ms_max: limit.expect("the setting has a default").cast_unsigned(),
             freshness: Freshness::default(),
+            logins: SortedMap::new(),
+            connections: SortedMap::new(),
             unconfirmed: SortedMap::new(),
+            unchecked: SortedSet::new(),
         }
     }
 
@@ -98,42 +123,93 @@ impl StoredAccess {
         if self.is_used {
             self.freshness.observe(raft, now);
         }
-        self.freshness.current_at() > before && !self.unconfirmed.is_empty()
+        let has_advanced = self.freshness.current_at() > before;
+        (has_advanced && !self.unconfirmed.is_empty()) || !self.unchecked.is_empty()
+    }
+
+    pub(crate) fn on_credential_changed(&mut self, user: &str) {
+        let connections = self.connections.get(user).into_iter().flatten();
+        self.unchecked.extend(connections.copied());
+    }
+
+    /// A snapshot does not say which credentials it changes.
+    pub(crate) fn on_snapshot(&mut self) {
+        self.unchecked.extend(self.logins.keys().copied());
     }
 
     pub(super) fn on_login(
         &mut self,
         now: Instant,
-        connection: ConnectionId,
+        (connection, listener): (ConnectionId, &ListenerSecurity),
         user: String,
         (scram, credential): (Scram, &Credential),
     ) {
         if self.freshness.current_at() <= Some(now) {
-            let login = Unconfirmed {
+            let unconfirmed = Unconfirmed {
                 at: now,
-                user,
-                scram,
-                credential: credential.clone(),
                 held: None,
             };
-            self.unconfirmed.insert(connection, login);
+            self.unconfirmed.insert(connection, unconfirmed);
+        }
+
+        // A re-authentication replaces the login, and cannot change its user.
+        let of_user = self.connections.entry(user.clone()).or_default();
+        of_user.insert(connection);
+        let login = Login {
+            is_user_of_nodes: listener.node_user.as_ref() == Some(&user),
+            is_node: self.logins.get(&connection).is_some_and(|it| it.is_node),
+            user,
+            scram,
+            credential: credential.clone(),
+            alteration: None,
+        };
+        self.logins.insert(connection, login);
+    }
+
+    /// Notes a request that may revoke the credential of its own connection.
+    pub(super) fn on_alteration(&mut self, token: RequestToken) {
+        if let Some(login) = self.logins.get_mut(&token.connection) {
+            login.alteration = Some(token);
         }
     }
 
     pub(super) fn on_closed(&mut self, connection: ConnectionId) {
+        self.remove(connection);
+    }
+
+    fn remove(&mut self, connection: ConnectionId) -> Option<Login> {
+        let login = self.logins.remove(&connection)?;
         self.unconfirmed.remove(&connection);
+        self.unchecked.remove(&connection);
+        let of_user = self.connections.get_mut(&login.user);
+        let of_user = of_user.expect("every login is listed under its user");
+        of_user.remove(&connection);
+        if of_user.is_empty() {
+            self.connections.remove(&login.user);
+        }
+        Some(login)
     }
 }
 
 impl Frontend {
     pub(super) fn check_login(
-        &self,
+        &mut self,
         services: &Services<'_>,
         request: &Decoded,
         listener: Listener,
     ) -> LoginCheck {
-        let stored = &self.authenticator.stored;
+        let stored = &mut self.authenticator.stored;
         let connection = request.call.token.connection;
+        let Some(login) = stored.logins.get_mut(&connection) else {
+            return LoginCheck::Passes;
+        };
+
+        // Applications may share the nodes' user and listener. Whoever has that password can pose as a node anyway.
+        if login.is_user_of_nodes && !login.is_node {
+            let client_id = request.context.client_id.as_bytes();
+            login.is_node = client_id.starts_with(CLIENT_ID_PREFIX.as_bytes());
+        }
+
         if !stored.unconfirmed.contains_key(&connection) {
             return LoginCheck::Passes;
         }
@@ -157,29 +233,45 @@ impl Frontend {
             .held = Some(Box::new(request));
     }
 
-    /// Checks the unconfirmed logins against metadata that has become more recent.
+    /// Checks the logins against metadata that has become more recent.
     pub(crate) fn confirm_logins(&mut self, services: &mut Services<'_>) {
+        // Revocations come first, so that no held request of a revoked login is served.
+        while let Some(connection) = self.authenticator.stored.unchecked.pop_first() {
+            let stored = &mut self.authenticator.stored;
+            let login = &stored.logins[&connection];
+            let credentials = &services.cluster.image().credentials;
+            let is_valid = credentials.get(&login.user, login.scram) == Some(&login.credential);
+            if !is_valid
+                && !login.is_node
+                && let Some(login) = stored.remove(connection)
+            {
+                self.revoke(services, connection, &login);
+            }
+        }
+
         let stored = &mut self.authenticator.stored;
         let current_at = stored.freshness.current_at();
-        let credentials = &services.cluster.image().credentials;
-        let is_revoked =
-            |it: &Unconfirmed| credentials.get(&it.user, it.scram) != Some(&it.credential);
-        let decided: Vec<_> = stored
+        let held: Vec<_> = stored
             .unconfirmed
-            .extract_if(.., |_, it| is_revoked(it) || Some(it.at) < current_at)
-            .map(|(connection, login)| (connection, is_revoked(&login), login))
+            .extract_if(.., |_, it| Some(it.at) < current_at)
+            .filter_map(|(_, login)| login.held)
             .collect();
+        for request in held {
+            self.serve(services, *request, Step::Authorize);
+        }
+    }
 
-        for (connection, is_revoked, login) in decided {
-            if is_revoked {
-                let reason = format!(
-                    "user {} logged in with a credential that has been changed or deleted",
-                    login.user
-                );
-                authentication::reject(self, services, connection, reason);
-            } else if let Some(held) = login.held {
-                self.serve(services, *held, Step::Authorize);
-            }
+    fn revoke(&mut self, services: &mut Services<'_>, connection: ConnectionId, login: &Login) {
+        let reason = format!(
+            "user {} logged in with a credential that has been changed or deleted",
+            login.user
+        );
+        authentication::report(self, services, connection, reason);
+
+        // A user who changes their own password must learn that it worked.
+        if !(login.alteration).is_some_and(|token| self.connections.end_after(token)) {
+            self.disconnect(connection, services.outputs);
+            self.evicted.push(connection);
         }
     }
 

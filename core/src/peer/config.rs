@@ -2,6 +2,9 @@
 
 use super::Lane;
 
+/// Begins the client id of every connection between nodes.
+pub(crate) const CLIENT_ID_PREFIX: &str = "broker-";
+
 /// The settings of one traffic class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LaneConfig {

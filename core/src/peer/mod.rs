@@ -23,11 +23,14 @@ mod peers;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::detector::{DetectorOutput, FailureDetector, Target};
 pub use self::{
     call::{Call, CallError, CallId, CallResult, Lane, PeerOutput},
     config::{LaneConfig, PeerConfig},
     peers::Peers,
+};
+pub(crate) use self::{
+    config::CLIENT_ID_PREFIX,
+    detector::{DetectorOutput, FailureDetector, Target},
 };
 
 // Released names.

@@ -30,6 +30,8 @@ pub(crate) struct ListenerSecurity {
     pub(crate) tokens: Option<TokenPolicy>,
     /// `sasl.server.max.receive.size`.
     pub(crate) token_bytes_max: usize,
+    /// The user as which this node logs in to the same listener of other nodes.
+    pub(crate) node_user: Option<String>,
     /// The SHA-256 of each PLAIN user's password.
     pub(super) plain_digests: Secret<SortedMap<String, Vec<u8>>>,
     /// Stored credentials are readable only once the quorum has a leader, so a controller also accepts its own SCRAM login.
@@ -119,6 +121,15 @@ impl SecuritySettings {
                 iterations,
             );
             settings.listeners[index].quorum_user = Some((user.clone(), *scram, credential));
+        }
+
+        for (listener, login) in [
+            (config.inter_broker_listener(), &settings.broker_login),
+            (controller, &settings.controller_login),
+        ] {
+            if let Some((index, login)) = position(config, listener).zip(login.as_ref()) {
+                settings.listeners[index].node_user = Some(login.user.clone());
+            }
         }
         Ok(settings)
     }

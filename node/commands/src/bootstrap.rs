@@ -241,6 +241,11 @@ impl Bootstrap {
         )
     }
 
+    pub(crate) fn sasl_mechanism(&self) -> Option<&'static str> {
+        let login = self.command_config.as_ref()?.security.login.as_ref()?;
+        Some(login.mechanism.name())
+    }
+
     pub(crate) fn registry_settings(&self) -> RegistrySettings {
         self.command_config.clone().unwrap_or_default().registry
     }

@@ -33,7 +33,7 @@ pub enum UserCommand {
     ///
     /// The password is the first line of standard input or of --password-file. A terminal prompts for it.
     Set(SetArgs),
-    /// Delete all credentials of a user; ACLs, quotas and open connections stay
+    /// Delete all credentials of a user, and close its connections; ACLs and quotas stay
     Delete(DeleteArgs),
     /// List the users and their mechanisms
     List(Listing),
@@ -113,15 +113,28 @@ async fn set(args: &SetArgs) -> Result<(), CommandError> {
         .next()
         .filter(|line| !line.is_empty());
     let password = password.ok_or_else(|| CommandError::Message("the password is empty".into()))?;
+    let mut mechanisms = args.mechanisms.clone();
+    mechanisms.stable_sort_by_key(|it| is_login_mechanism(&args.bootstrap, *it as i8));
     let mut session = ExtendedSession::new(&args.bootstrap)?;
     set_password(
         &mut session,
         (&args.name, password),
-        &args.mechanisms,
+        &mechanisms,
         args.iterations,
     )
     .await?;
     Ok(print(format_args!("Set the password of {}.", args.name))?)
+}
+
+/// Returns whether a command logs in with the mechanism of this code.
+///
+/// A command that changes its own user must change that credential last, because it cannot log in afterwards.
+pub fn is_login_mechanism(bootstrap: &Bootstrap, code: i8) -> bool {
+    let name = match code {
+        1 => "SCRAM-SHA-256",
+        _ => "SCRAM-SHA-512",
+    };
+    bootstrap.sasl_mechanism() == Some(name)
 }
 
 pub async fn set_password(
@@ -191,6 +204,7 @@ async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
         let text = format!("user {} does not exist; see `seedlog user list`", args.name);
         return Err(CommandError::Message(text.into()));
     }
+    credentials.stable_sort_by_key(|(_, code, _)| is_login_mechanism(&args.bootstrap, *code));
     for (user, mechanism, _) in credentials {
         let deletion = ScramCredentialDeletion::default()
             .with_name(user.into())

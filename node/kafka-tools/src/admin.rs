@@ -9,7 +9,7 @@ use std::{
 use regex_lite::Regex;
 use seedlog_commands::{
     blocking::run_on,
-    bootstrap::{CallOutcome, unexpected},
+    bootstrap::{Bootstrap, CallOutcome, unexpected},
     extended_session::{ExtendedSession, check, wire},
     group::Queries,
 };
@@ -52,6 +52,10 @@ impl<'a> Admin<'a> {
             runtime,
             session: ExtendedSession::new(&target.bootstrap)?,
         })
+    }
+
+    pub(crate) const fn bootstrap(&self) -> &Bootstrap {
+        &self.target.bootstrap
     }
 
     /// Sends a request to a node, or to any, and fails with the error that `error` finds in the response.

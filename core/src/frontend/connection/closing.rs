@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::{Connections, is_produce, produces::Held, state::Stream};
-use crate::{effect::Effect, ids::ConnectionId};
+use crate::{effect::Effect, ids::ConnectionId, request::RequestToken};
 
 impl Connections {
     /// Removes a connection and drops its pending requests.
@@ -46,6 +46,25 @@ impl Connections {
             outputs.push_back(Effect::Close { connection });
         }
         self.remove(connection, outputs);
+    }
+
+    /// Makes an executing request, which is no Produce, the last of its connection. Returns `false` if it is already complete.
+    pub(in crate::frontend) fn end_after(&mut self, token: RequestToken) -> bool {
+        let Some(state) = self.connections.get_mut(&token.connection) else {
+            return false;
+        };
+        let Some(last) = state.in_flight.front().filter(|it| it.seq == token.seq) else {
+            return false;
+        };
+        assert!(!last.produce, "only a Produce shares its connection");
+
+        state.bytes = last.bytes;
+        state.produces = Held::default();
+        state.backlog.clear();
+        state.closing = true;
+        state.stream = Stream::Ended;
+        state.account(token.connection, &mut self.memory, &mut self.produces);
+        true
     }
 
     /// Forgets the executing requests, except for a [held](Self::hold) one if `keeps_held`, and the queued ones other than the

@@ -5,19 +5,22 @@ use seedlog_commands::{
     extended_session::{check, wire},
     java::{decimal, joined},
     output::print,
-    user::{Mechanism, upsertion},
+    user::{Mechanism, is_login_mechanism, upsertion},
 };
-use seedlog_core::protocol::{
-    ErrorCode, KafkaString,
-    messages::{
-        AlterClientQuotasRequestData, AlterUserScramCredentialsRequestData,
-        DescribeClientQuotasRequestData, DescribeUserScramCredentialsRequestData,
-        alter_client_quotas_request::{EntityData, EntryData, OpData},
-        alter_user_scram_credentials_request::ScramCredentialDeletion,
-        describe_client_quotas_request::ComponentData,
-        describe_client_quotas_response::EntryData as Quotas,
-        describe_user_scram_credentials_request::UserName,
+use seedlog_core::{
+    protocol::{
+        ErrorCode, KafkaString,
+        messages::{
+            AlterClientQuotasRequestData, AlterUserScramCredentialsRequestData,
+            DescribeClientQuotasRequestData, DescribeUserScramCredentialsRequestData,
+            alter_client_quotas_request::{EntityData, EntryData, OpData},
+            alter_user_scram_credentials_request::ScramCredentialDeletion,
+            describe_client_quotas_request::ComponentData,
+            describe_client_quotas_response::EntryData as Quotas,
+            describe_user_scram_credentials_request::UserName,
+        },
     },
+    sorted::StableSort,
 };
 
 use super::{Changes, Entity};
@@ -199,21 +202,22 @@ fn alter_credentials(
     let mechanism = |name: &str| Mechanism::from_str(name, false).map_err(|_| invalid());
     // A request may change only one credential of a user.
     let mut requests = Vec::new();
+    let request = AlterUserScramCredentialsRequestData::default;
     for (name, text) in &changes.added {
         let (iterations, password) = credential(text).ok_or_else(invalid)?;
         let credential = upsertion((user, password), mechanism(name)?, iterations)?;
-        requests.push(
-            AlterUserScramCredentialsRequestData::default().with_upsertions(vec![credential]),
-        );
+        let code = credential.mechanism;
+        requests.push((code, request().with_upsertions(vec![credential])));
     }
     for name in &changes.deleted {
+        let code = mechanism(name)? as i8;
         let deletion = ScramCredentialDeletion::default()
             .with_name(wire(user))
-            .with_mechanism(mechanism(name)? as i8);
-        requests
-            .push(AlterUserScramCredentialsRequestData::default().with_deletions(vec![deletion]));
+            .with_mechanism(code);
+        requests.push((code, request().with_deletions(vec![deletion])));
     }
-    for request in requests {
+    requests.stable_sort_by_key(|(code, _)| is_login_mechanism(admin.bootstrap(), *code));
+    for (_, request) in requests {
         admin.request(None, &request, |response| {
             let mut results = response.results.iter();
             results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))

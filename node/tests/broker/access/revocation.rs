@@ -33,12 +33,12 @@ use super::*;
 
 pub(super) const SCRAM: &str = "SCRAM-SHA-256";
 /// Adds SCRAM to [`WITH_ACLS`], with the super users `former` and `staying`.
-const WITH_SCRAM: &str = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256\n\
+pub(super) const WITH_SCRAM: &str = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256\n\
     super.users=User:admin;User:ANONYMOUS;User:node;User:former;User:staying\n\
     seedlog.scram.initial.users=SCRAM-SHA-256=[name=former,password=secret],SCRAM-SHA-256=[name=staying,password=secret],\
     SCRAM-SHA-256=[name=node,password=secret]\n";
 pub(super) const LIMIT: &str = "seedlog.access.max.staleness.ms";
-const WAIT: Duration = Duration::from_secs(60);
+pub(super) const WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Failure {
@@ -98,11 +98,11 @@ pub(super) fn scram_at(address: SocketAddr, user: &str) -> Result<Connection, Fa
     )
 }
 
-fn plain(trio: &Trio, id: usize, user: &str) -> Connection {
+pub(super) fn plain(trio: &Trio, id: usize, user: &str) -> Connection {
     login(Connection::to(trio.addresses()[id - 1]), user)
 }
 
-fn delete_former(mut admin: Connection) {
+pub(super) fn delete_former(mut admin: Connection) {
     let deletion = ScramCredentialDeletion::default()
         .with_name(text("former"))
         .with_mechanism(1);
@@ -126,7 +126,7 @@ fn send_grant(connection: &mut Connection, user: &str) {
     connection.send_bytes(&frame).unwrap();
 }
 
-fn all_acls() -> m::DescribeAclsRequestData {
+pub(super) fn all_acls() -> m::DescribeAclsRequestData {
     m::DescribeAclsRequestData {
         resource_type_filter: 1,
         pattern_type_filter: 1,
@@ -145,7 +145,7 @@ pub(super) fn describe(connection: &mut Connection) -> Option<i16> {
 }
 
 /// Returns the quorum leader and a follower.
-fn roles(trio: &Trio) -> (usize, usize) {
+pub(super) fn roles(trio: &Trio) -> (usize, usize) {
     let topic = TopicData::default()
         .with_topic_name(text("__cluster_metadata"))
         .with_partitions(vec![PartitionData::default()]);
@@ -248,9 +248,7 @@ fn a_login_that_missed_its_revocation_changes_nothing_and_ends_with_the_partitio
     let mut principals: Vec<&str> = acls.map(|it| it.principal.as_str()).collect();
     principals.sort_unstable();
     assert_eq!(principals, ["User:earlier", "User:staying"]);
-    // As in Kafka, a valid login outlives its user until it re-authenticates.
-    assert_eq!(describe(&mut earlier), Some(0));
-    assert_eq!(scram(earlier, "former").err(), Some(Failure::Rejected));
+    assert!(matches!(earlier.reply(WAIT), Reply::Closed));
 }
 
 #[test]
