@@ -162,10 +162,10 @@ pub(crate) fn run_bound<M: Core + 'static>(
     ground.monitor = Monitor::logging();
     let http = config
         .bind_http()?
-        .map(|listener| {
+        .map(|(listener, policy)| {
             ground
                 .monitor
-                .serve(listener, config.inter_broker_security())
+                .serve(listener, policy, config.inter_broker_security())
         })
         .transpose()
         .map_err(StartError::Loop)?;

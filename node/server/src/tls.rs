@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use rustls::{ServerConfig, ServerConnection};
+use rustls::{ServerConfig, ServerConnection, pki_types::CertificateDer};
 use seedlog_core::{
     broker::BrokerConfig,
     config::{OverrideMap, broker_keys},
@@ -11,13 +11,25 @@ use seedlog_core::{
 };
 pub use seedlog_net::tls::is_rejection;
 pub(crate) use seedlog_net::tls::{
-    Connector, HandshakeStep, RECORDS_BYTES_MAX, SETTINGS, Tls, rejection,
+    ClientCertificate, Connector, HandshakeStep, RECORDS_BYTES_MAX, SETTINGS, Tls, rejection,
 };
-use seedlog_net::tls::{NO_SYSTEM_CA, PrincipalMapper, Reloading, Threads, server_config};
+use seedlog_net::tls::{
+    NO_SYSTEM_CA, PrincipalMapper, Reloading, Threads, TrustWatch, server_config,
+};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use crate::{client::LinkFiles, oidc::Issuer};
+
+pub(crate) const UNTRUSTED: &str = "the trust store no longer admits the client's certificate";
+
+/// The client of a completed handshake.
+#[derive(Debug)]
+pub(crate) struct TlsClient {
+    /// The name of its principal.
+    pub(crate) name: String,
+    pub(crate) certificate: Option<Arc<ClientCertificate>>,
+}
 
 /// The server side of one listener.
 #[derive(Debug)]
@@ -54,38 +66,51 @@ impl Acceptor {
         self.config.listener()
     }
 
-    /// Runs the handshake; also returns the name of the peer's principal.
+    /// Runs the handshake.
     pub(crate) async fn accept(
         &self,
         socket: &TcpStream,
         on_step: impl Fn(HandshakeStep),
-    ) -> io::Result<(Box<Tls>, String)> {
+    ) -> io::Result<(Box<Tls>, TlsClient)> {
         // A silent peer gets no TLS state.
         socket.readable().await?;
+        let watch = self.config.watch_trust();
         let session = ServerConnection::new(self.config.current()).map_err(io::Error::other)?;
         let tls = Tls::handshake(session.into(), socket, Some(&self.threads), on_step).await?;
-        let name = self.principal(tls.peer_certificate().map(AsRef::as_ref))?;
-        Ok((tls, name))
+        let client = self.client(watch, tls.peer_certificates())?;
+        Ok((tls, client))
     }
 
     /// Like [`Self::accept`], for an HTTP connection.
     pub(crate) async fn accept_stream(
         &self,
         socket: TcpStream,
-    ) -> io::Result<(TlsStream<TcpStream>, String)> {
+    ) -> io::Result<(TlsStream<TcpStream>, TlsClient)> {
+        let watch = self.config.watch_trust();
         let stream = TlsAcceptor::from(self.config.current())
             .accept(socket)
             .await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let name = self.principal(chain.first().map(AsRef::as_ref))?;
-        Ok((stream, name))
+        let client = self.client(watch, chain)?;
+        Ok((stream, client))
     }
 
-    fn principal(&self, certificate: Option<&[u8]>) -> io::Result<String> {
-        match certificate {
-            Some(certificate) => self.rules.principal(certificate).map_err(rejection),
-            None => Ok("ANONYMOUS".to_owned()),
+    fn client(
+        &self,
+        watch: TrustWatch,
+        chain: &[CertificateDer<'static>],
+    ) -> io::Result<TlsClient> {
+        let name = match chain.first() {
+            Some(certificate) => self.rules.principal(certificate).map_err(rejection)?,
+            None => "ANONYMOUS".to_owned(),
+        };
+
+        // A client may drag its handshake out beyond a reload.
+        let certificate = watch.of(chain).map(Arc::new);
+        if certificate.as_ref().is_some_and(|it| !it.is_trusted()) {
+            return Err(rejection(UNTRUSTED.to_owned()));
         }
+        Ok(TlsClient { name, certificate })
     }
 }
 
@@ -175,16 +200,20 @@ impl NodeSecurity {
     }
 
     /// Reads all stores again, and rebuilds the configurations whose sources changed. Blocks.
-    pub(crate) fn reload(&self, dynamic: &OverrideMap) {
+    ///
+    /// Returns whether a listener's sources have changed.
+    pub(crate) fn reload(&self, dynamic: &OverrideMap) -> bool {
+        let mut has_changed = false;
         for acceptor in self
             .listeners
             .iter()
             .filter_map(|(_, acceptor)| acceptor.as_ref())
         {
-            acceptor.config.reload(dynamic, "server");
+            has_changed |= acceptor.config.reload(dynamic, "server");
         }
         for connector in self.to_brokers.iter().chain(&self.to_controllers) {
             connector.reload(dynamic);
         }
+        has_changed
     }
 }

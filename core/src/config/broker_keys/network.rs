@@ -38,6 +38,7 @@ settings! {
     pub REQUEST_TIMEOUT_MS: i64 = key("request.timeout.ms", Int, Some("30000"), Any, ReadOnly, "How long this node waits for a peer's response.").without_effect(),
     pub SEEDLOG_DYNAMIC_CONNECTION_LIMITS_ENABLE: bool = key("seedlog.dynamic.connection.limits.enable", Boolean, Some("true"), Any, ReadOnly, "Whether dynamic values of max.connections* apply; false undoes a lockout.").internal(),
     pub SEEDLOG_HTTP_LISTENER: Text = key("seedlog.http.listener", String, None, Any, ReadOnly, "HOST:PORT of the HTTP listener for metrics, health checks and the status page.").internal(),
+    pub SEEDLOG_HTTP_SECURITY_LISTENER: Text = key("seedlog.http.security.listener", String, None, Any, ReadOnly, "The listener whose TLS settings, users and tokens the HTTP listener uses for logins.").internal(),
     pub SEEDLOG_MEMORY_BUDGET_BYTES: i64 = key("seedlog.memory.budget.bytes", Long, Some("268435456"), AtLeast(1_048_576), ReadOnly, "Memory for requests, responses, disk reads and tail caches, over all connections and partitions.").internal(),
     pub SEEDLOG_NETWORK_HANDOFF_MIN_BYTES: i64 = key("seedlog.network.handoff.min.bytes", Int, Some("32768"), AtLeast(0), ReadOnly, "A read or a response of this size moves its connection to an I/O thread; 0 moves every connection.").internal(),
     pub SEEDLOG_RECORD_DIR: Text = key("seedlog.record.dir", String, None, Any, ReadOnly, "The directory in which the node records its inputs for `seedlog replay`.").internal(),

@@ -1,4 +1,4 @@
-//! The TLS configurations in force, and their reload. A reload affects new connections only.
+//! The TLS configurations in force, and their reload.
 
 use std::{
     fmt, io,
@@ -9,7 +9,7 @@ use rustls::{ClientConfig, ClientConnection, pki_types::ServerName};
 use seedlog_wire::{properties::OverrideMap, security::listener_setting};
 use tokio::net::TcpStream;
 
-use super::{Tls, configs, rejection, stores::Sources};
+use super::{Tls, TrustWatch, configs, peers::ReloadedTrust, rejection, stores::Sources};
 
 /// Log filters and JSON logs use the paths `seedlog::…`.
 const LOG_TARGET: &str = "seedlog::tls::contexts";
@@ -20,6 +20,7 @@ pub struct Reloading<T> {
     properties: OverrideMap,
     build: fn(&Sources) -> Result<T, String>,
     current: Mutex<Arc<T>>,
+    trust: ReloadedTrust,
     /// The input of the last attempt, so that a failure is logged once.
     attempted: Mutex<Result<Sources, String>>,
 }
@@ -44,6 +45,7 @@ impl<T> Reloading<T> {
             properties,
             build,
             current: Mutex::new(Arc::new(build(&sources)?)),
+            trust: ReloadedTrust::default(),
             attempted: Mutex::new(Ok(sources)),
         })
     }
@@ -56,7 +58,13 @@ impl<T> Reloading<T> {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub fn reload(&self, dynamic: &OverrideMap, side: &str) {
+    /// Call this before [`Self::current`], so that no reload falls between the two unnoticed.
+    pub fn watch_trust(&self) -> TrustWatch {
+        self.trust.watch()
+    }
+
+    /// Returns whether the sources have changed.
+    pub fn reload(&self, dynamic: &OverrideMap, side: &str) -> bool {
         let listener = self.listener.as_str();
         let sources = Sources::read(|name| {
             [dynamic, &self.properties]
@@ -68,11 +76,13 @@ impl<T> Reloading<T> {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         if *attempted == sources {
-            return;
+            return false;
         }
         match sources.as_ref().map_err(String::clone).and_then(self.build) {
             Ok(config) => {
                 *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+                let trust = sources.as_ref().ok().and_then(|it| it.trust().ok()?);
+                self.trust.replace(trust);
                 tracing::info!(target: LOG_TARGET, listener, side, "reloaded TLS certificates");
             }
             Err(error) => tracing::error!(
@@ -84,6 +94,7 @@ impl<T> Reloading<T> {
             ),
         }
         *attempted = sources;
+        true
     }
 }
 

@@ -7,6 +7,7 @@ mod contexts;
 mod handshakes;
 mod jks;
 mod legacy_keys;
+mod peers;
 mod principal;
 mod stores;
 mod stream;
@@ -18,6 +19,7 @@ pub use self::{
     configs::server as server_config,
     contexts::{Connector, Reloading},
     handshakes::{Step as HandshakeStep, Threads},
+    peers::{ClientCertificate, TrustWatch},
     principal::PrincipalMapper,
     stores::{SETTINGS, Sources},
     stream::{RECORDS_BYTES_MAX, Tls, is_rejection, rejection},

@@ -97,8 +97,8 @@ impl Tls {
         }
     }
 
-    pub fn peer_certificate(&self) -> Option<&[u8]> {
-        Some(self.session.peer_certificates()?.first()?)
+    pub fn peer_certificates(&self) -> &[rustls::pki_types::CertificateDer<'static>] {
+        self.session.peer_certificates().unwrap_or_default()
     }
 
     /// Returns whether a read may make progress although the socket is not readable.

@@ -89,6 +89,7 @@ pub struct NodeConfig {
     pub(crate) network_threads: ThreadSettings,
     pub(crate) store: Option<ObjectStore>,
     registry: Option<crate::registry::Security>,
+    http: crate::monitor::Policy,
     rack: Option<String>,
     properties: BTreeMap<String, String>,
 }
@@ -222,6 +223,7 @@ impl NodeConfig {
             properties,
             security: NodeSecurity::default(),
             registry: None,
+            http: crate::monitor::Policy::Closed,
             network_threads: network_threads(&settings),
             store,
         }

@@ -19,27 +19,20 @@ impl NodeConfig {
 
     /// Returns `None` if the registry is off, or the node is only a controller.
     pub(super) fn registry_security(&self) -> Result<Option<Security>, String> {
-        let setting = |name: &str| {
-            self.properties
-                .get(name)
-                .map(|it| it.trim())
-                .filter(|it| !it.is_empty())
-        };
         let brokers: Vec<(u16, &ListenerConfig)> = (0..)
             .zip(&self.listeners)
             .filter(|(_, it)| !it.is_controller())
             .collect();
-        if setting(LISTENER).is_none() || brokers.is_empty() {
+        if self.non_empty(LISTENER).is_none() || brokers.is_empty() {
             return Ok(None);
         }
         let protocol =
             |it: &ListenerConfig| SecurityProtocol::of_listener(&self.properties, &it.name);
-        let has_acls = setting(broker_keys::AUTHORIZER_CLASS_NAME.name()).is_some();
-        let is_open = !has_acls
+        let is_open = !self.has_authorizer()
             && brokers
                 .iter()
                 .all(|(_, it)| protocol(it) == SecurityProtocol::Plaintext);
-        let chosen = match setting(SECURITY_LISTENER) {
+        let chosen = match self.non_empty(SECURITY_LISTENER) {
             Some(name) => brokers
                 .iter()
                 .find(|(_, it)| it.name.eq_ignore_ascii_case(name)),
@@ -54,18 +47,33 @@ impl NodeConfig {
                 names.join(", ")
             ));
         };
+        Ok(Some(self.security_of(index, listener)))
+    }
+
+    /// Returns the security of an HTTP server that follows a listener.
+    pub(super) fn security_of(&self, index: u16, listener: &ListenerConfig) -> Security {
         let issuer = self
             .security
             .issuers()
             .iter()
             .find(|(at, _)| *at == usize::from(index));
-        Ok(Some(Security {
+        Security {
             listener: index.into(),
             listener_name: listener.name.clone(),
             tls: self.security.acceptor(index),
             issuer: issuer.map(|(_, issuer)| issuer.clone()),
             uses_sasl: self.security.uses_sasl(index),
-            has_acls,
-        }))
+            has_acls: self.has_authorizer(),
+        }
+    }
+
+    pub(super) fn has_authorizer(&self) -> bool {
+        self.non_empty(broker_keys::AUTHORIZER_CLASS_NAME.name())
+            .is_some()
+    }
+
+    pub(super) fn non_empty(&self, name: &str) -> Option<&str> {
+        let value = self.properties.get(name)?.trim();
+        Some(value).filter(|it| !it.is_empty())
     }
 }

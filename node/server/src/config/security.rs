@@ -21,6 +21,7 @@ impl NodeConfig {
         let rejected = |problem| SettingsError::Refused(Problems(vec![problem]));
         self.security = loaded.map_err(rejected)?;
         self.registry = self.registry_security().map_err(rejected)?;
+        self.http = (self.http_policy(config.inter_broker_listener())).map_err(rejected)?;
         const LIMIT: &str = broker_keys::SASL_SERVER_MAX_RECEIVE_SIZE.name();
         let limit = &mut self.limits.frames.unauthenticated_max;
         *limit = self

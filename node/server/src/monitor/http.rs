@@ -1,11 +1,22 @@
-//! The HTTP listener: read-only, unauthenticated, with a bounded number of short-lived connections.
+//! The HTTP listener: read-only, with a bounded number of short-lived connections.
 
 use std::{
-    collections::VecDeque, convert::Infallible, io, net, rc::Rc, sync::Arc, thread, time::Duration,
+    collections::VecDeque,
+    convert::Infallible,
+    io,
+    net::{self, IpAddr},
+    rc::Rc,
+    sync::Arc,
+    thread,
+    time::Duration,
 };
 
 use hyper::{
-    Method, Request, Response, StatusCode, Uri, body::Incoming, header, server::conn::http1,
+    Method, Request, Response, StatusCode,
+    body::Incoming,
+    header::{self, HeaderValue},
+    http::request::Parts,
+    server::conn::http1,
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
@@ -19,6 +30,7 @@ use tokio::{
 
 use super::{
     Query, Snapshot,
+    access::{Denial, Gate, Peer, View},
     exposition::{self, Scrape},
     lag::Lags,
     meters::Meters,
@@ -40,6 +52,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// Starts the HTTP thread. It ends when the returned receiver is dropped.
 pub(super) fn spawn(
     listener: net::TcpListener,
+    gate: Gate,
     meters: Arc<Meters>,
     security: ClientSecurity,
 ) -> io::Result<(mpsc::Receiver<Query>, thread::JoinHandle<()>)> {
@@ -54,6 +67,7 @@ pub(super) fn spawn(
     };
     let (queries, receiver) = mpsc::channel(CONNECTIONS_MAX);
     let server = Server {
+        gate,
         queries,
         meters,
         security,
@@ -69,6 +83,7 @@ pub(super) fn spawn(
 }
 
 struct Server {
+    gate: Gate,
     queries: mpsc::Sender<Query>,
     meters: Arc<Meters>,
     /// For lag queries.
@@ -84,7 +99,7 @@ impl Server {
                 accepted = listener.accept() => accepted,
                 () = self.queries.closed() => return,
             };
-            let Ok((stream, _)) = accepted else {
+            let Ok((stream, peer)) = accepted else {
                 sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
@@ -96,14 +111,20 @@ impl Server {
                 // Frees its descriptor before the next accept.
                 let _ = oldest.await;
             }
-            connections.push_back(spawn_local(Rc::clone(&self).serve(stream)));
+            let connection = Rc::clone(&self).serve(stream, peer.ip());
+            connections.push_back(spawn_local(async {
+                let _ = timeout(CONNECTION_TIMEOUT, connection).await;
+            }));
         }
     }
 
-    async fn serve(self: Rc<Self>, stream: TcpStream) {
-        let server = &*self;
+    async fn serve(self: Rc<Self>, stream: TcpStream, host: IpAddr) {
+        let Some((stream, peer)) = self.gate.accept(stream, host).await else {
+            return;
+        };
+        let (server, peer) = (&*self, &peer);
         let service = service_fn(|request: Request<Incoming>| async move {
-            let response = server.respond(request.method(), request.uri()).await;
+            let response = server.respond(peer, &request.into_parts().0).await;
             Ok::<_, Infallible>(response.unwrap_or_else(|| {
                 plain(
                     StatusCode::SERVICE_UNAVAILABLE,
@@ -116,19 +137,19 @@ impl Server {
             .half_close(true)
             .max_buf_size(HEADER_BYTES_MAX)
             .serve_connection(TokioIo::new(stream), service);
-        if let Ok(Err(error)) = timeout(CONNECTION_TIMEOUT, connection).await {
+        if let Err(error) = connection.await {
             tracing::debug!(%error, "HTTP connection failed");
         }
     }
 
-    async fn respond(&self, method: &Method, uri: &Uri) -> Option<Response<String>> {
-        if ![Method::GET, Method::HEAD].contains(method) {
+    async fn respond(&self, peer: &Peer, head: &Parts) -> Option<Response<String>> {
+        if ![Method::GET, Method::HEAD].contains(&head.method) {
             return Some(plain(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "this listener is read-only",
             ));
         }
-        Some(match uri.path() {
+        Some(match head.uri.path() {
             "/health" => {
                 self.query(Query::Ready).await?;
                 plain(StatusCode::OK, "ok")
@@ -141,73 +162,71 @@ impl Server {
                 true => plain(StatusCode::OK, "in sync"),
                 false => plain(StatusCode::SERVICE_UNAVAILABLE, "not in sync"),
             },
-            "/may-stop" => self.may_stop(uri.query().unwrap_or_default()).await?,
-            "/metrics" => self.metrics().await?,
-            "/" => {
-                let Snapshot {
-                    status,
-                    store,
-                    conditions,
-                    links,
-                    ..
-                } = self.snapshot().await?;
-                let mut lags = Lags::local(&status);
-                lags.fetch_groups(&status, &self.security).await;
-                lags.fetch_high_watermarks(&status, &self.security).await;
-                response(
-                    StatusCode::OK,
-                    "text/html; charset=utf-8",
-                    Page {
-                        status,
-                        store,
-                        links,
-                        conditions,
-                        lags,
-                    }
-                    .to_string(),
-                )
-            }
+            "/" | "/login" | "/metrics" | "/may-stop" => self.report(peer, head).await?,
             _ => plain(
                 StatusCode::NOT_FOUND,
-                "not found; the paths are /, /metrics, /health, /ready, /in-sync and /may-stop",
+                "not found; the paths are /, /login, /metrics, /health, /ready, /in-sync and /may-stop",
             ),
         })
     }
 
-    async fn may_stop(&self, query: &str) -> Option<Response<String>> {
-        let Some(leaving) = stop_check::leaving(query) else {
-            return Some(plain(
-                StatusCode::BAD_REQUEST,
-                "the only parameter is without=ID,...",
-            ));
+    /// Serves the paths whose content depends on the caller.
+    async fn report(&self, peer: &Peer, head: &Parts) -> Option<Response<String>> {
+        // The snapshot has the time limit that a login lacks, should the event loop hang.
+        let snapshot = self.snapshot().await?;
+        let view = match head.uri.path() {
+            // A browser asks for a password only after a 401.
+            "/login" => (self.gate.admit(peer, &head.headers).await).map(|()| View::Names),
+            _ => self.gate.view(peer, &head.headers).await,
         };
-        let status = self.snapshot().await?.status;
-        let check = StopCheck::probe(&status, &leaving).await;
-        let (code, verdict) = match check.objection() {
-            Some(objection) => (StatusCode::SERVICE_UNAVAILABLE, objection),
-            None => (StatusCode::OK, "may stop".to_owned()),
+        let view = match view {
+            Ok(view) => view,
+            Err(denial) => return Some(denied(&denial)),
         };
-        Some(plain(
-            code,
-            &format!("{verdict}\nbrokers: {}", check.brokers()),
-        ))
+        Some(match head.uri.path() {
+            "/may-stop" => may_stop(&snapshot, view, head.uri.query().unwrap_or_default()).await,
+            "/metrics" => self.metrics(snapshot, view).await,
+            _ => self.page(snapshot, view).await,
+        })
     }
 
-    async fn metrics(&self) -> Option<Response<String>> {
-        let snapshot = self.snapshot().await?;
+    async fn page(&self, snapshot: Snapshot, view: View) -> Response<String> {
+        let Snapshot {
+            status,
+            store,
+            conditions,
+            links,
+            ..
+        } = snapshot;
+        let mut lags = Lags::local(&status);
+        if view == View::Names {
+            lags.fetch_groups(&status, &self.security).await;
+            lags.fetch_high_watermarks(&status, &self.security).await;
+        }
+        let page = Page {
+            view,
+            status,
+            store,
+            links,
+            conditions,
+            lags,
+        };
+        response(StatusCode::OK, "text/html; charset=utf-8", page.to_string())
+    }
+
+    async fn metrics(&self, snapshot: Snapshot, view: View) -> Response<String> {
         let mut lags = Lags::local(&snapshot.status);
-        lags.fetch_high_watermarks(&snapshot.status, &self.security)
-            .await;
+        if view == View::Names {
+            lags.fetch_high_watermarks(&snapshot.status, &self.security)
+                .await;
+        }
         let scrape = Scrape {
+            view,
             snapshot,
             lags,
             meters: Arc::clone(&self.meters),
         };
-        Some(response(
-            StatusCode::OK,
-            exposition::CONTENT_TYPE,
-            scrape.render(),
-        ))
+        response(StatusCode::OK, exposition::CONTENT_TYPE, scrape.render())
     }
 
     async fn snapshot(&self) -> Option<Snapshot> {
@@ -222,6 +241,39 @@ impl Server {
         let (sender, receiver) = oneshot::channel();
         self.queries.try_send(query(sender)).ok()?;
         timeout(LOOP_TIMEOUT, receiver).await.ok()?.ok()
+    }
+}
+
+async fn may_stop(snapshot: &Snapshot, view: View, query: &str) -> Response<String> {
+    let Some(leaving) = stop_check::leaving(query) else {
+        return plain(
+            StatusCode::BAD_REQUEST,
+            "the only parameter is without=ID,...",
+        );
+    };
+    let check = StopCheck::probe(&snapshot.status, &leaving).await;
+    let (code, verdict) = match check.objection(view) {
+        Some(objection) => (StatusCode::SERVICE_UNAVAILABLE, objection),
+        None => (StatusCode::OK, "may stop".to_owned()),
+    };
+    plain(code, &format!("{verdict}\nbrokers: {}", check.brokers()))
+}
+
+fn denied(denial: &Denial) -> Response<String> {
+    match denial {
+        Denial::NoCredentials | Denial::WrongCredentials => {
+            let mut response = plain(StatusCode::UNAUTHORIZED, "missing or wrong credentials");
+            let challenge = HeaderValue::from_static("Basic realm=\"seedlog\"");
+            let headers = response.headers_mut();
+            headers.insert(header::WWW_AUTHENTICATE, challenge);
+            response
+        }
+        Denial::Anonymous(reason) => plain(StatusCode::FORBIDDEN, reason),
+        Denial::Forbidden(reason) => plain(StatusCode::FORBIDDEN, reason),
+        Denial::Unavailable => plain(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the node is starting, stopping, or out of sync with the controller quorum",
+        ),
     }
 }
 

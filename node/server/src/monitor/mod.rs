@@ -2,6 +2,7 @@
 //!
 //! The event loop only counts and copies. HTTP, lag queries and rendering run on a separate thread.
 
+mod access;
 mod event_log;
 mod exposition;
 mod health;
@@ -24,12 +25,18 @@ use seedlog_core::{
 };
 use tokio::sync::{mpsc, oneshot};
 
+pub(crate) use self::access::Policy;
 pub use self::event_log::expect_outage;
 use self::{
+    access::Gate,
     event_log::EventLog,
     meters::{Meters, Recorder},
 };
-use crate::{client::ClientSecurity, files::Space};
+use crate::{
+    client::ClientSecurity,
+    files::Space,
+    registry::{BrokerHandle, Message},
+};
 
 /// The event loop's side of monitoring. The default neither logs nor records.
 #[derive(Debug, Default)]
@@ -39,6 +46,7 @@ pub(crate) struct Monitor {
     next_warnings: SortedMap<&'static str, Instant>,
     pub(crate) recorder: Option<Recorder>,
     pub(crate) queries: Option<mpsc::Receiver<Query>>,
+    pub(crate) logins: Option<mpsc::Receiver<Message>>,
 }
 
 /// A request from the HTTP thread to the event loop.
@@ -76,10 +84,14 @@ impl Monitor {
     pub(crate) fn serve(
         &mut self,
         listener: TcpListener,
+        policy: Policy,
         security: ClientSecurity,
     ) -> io::Result<JoinHandle<()>> {
         let meters = Arc::new(Meters::new());
-        let (queries, thread) = http::spawn(listener, Arc::clone(&meters), security)?;
+        let (broker_handle, logins) = BrokerHandle::new();
+        let gate = Gate::new(policy, broker_handle);
+        let (queries, thread) = http::spawn(listener, gate, Arc::clone(&meters), security)?;
+        self.logins = Some(logins);
         self.queries = Some(queries);
         self.recorder = Some(Recorder::new(meters));
         Ok(thread)

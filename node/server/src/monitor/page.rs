@@ -19,6 +19,7 @@ use seedlog_core::{
 };
 
 use super::{
+    access::View,
     health::{self, Health},
     lag::Lags,
 };
@@ -31,6 +32,7 @@ const CELL_CHARS_MAX: usize = 300;
 type Row<const N: usize> = (&'static str, [String; N]);
 
 pub(super) struct Page {
+    pub(super) view: View,
     pub(super) status: Status,
     pub(super) store: Option<StoreStatus>,
     pub(super) links: Vec<LinkStatus>,
@@ -73,6 +75,25 @@ impl Display for Page {
                 write!(f, "<p class=bad><span>{warning}</span></p>")?;
             }
         }
+        match self.view {
+            View::Figures => self.figures(f),
+            View::Names => self.details(f),
+        }
+    }
+}
+
+impl Page {
+    /// Even the message of a condition can have names.
+    fn figures(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let holds = |kind: &&ConditionKind| self.conditions.iter().any(|it| it.kind == **kind);
+        for kind in ConditionKind::ALL.iter().filter(holds) {
+            write!(f, "<p class=bad><span>Warning: {}</span></p>", kind.name())?;
+        }
+        self.summary(f)?;
+        f.write_str(r#"<p><a href="login">Log in</a> to see brokers, groups and partitions.</p>"#)
+    }
+
+    fn details(&self, f: &mut Formatter<'_>) -> fmt::Result {
         // The condition has the remedy too, but may come a task interval later.
         let has_condition =
             (self.conditions.iter()).any(|it| it.kind == ConditionKind::StoreFailed);
@@ -99,9 +120,7 @@ impl Display for Page {
         self.mirrors(f)?;
         self.partitions(f)
     }
-}
 
-impl Page {
     fn summary(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let status = &self.status;
         let (brokers, leader) = (status.brokers.len(), status.quorum.leader);

@@ -9,6 +9,7 @@ use seedlog_core::{
 };
 use tokio::{task::JoinSet, time::timeout};
 
+use super::access::View;
 use crate::resolver;
 
 /// An address that has vanished refuses no connection.
@@ -47,7 +48,7 @@ impl<'a> StopCheck<'a> {
     }
 
     /// Returns why the node should keep running, if it should.
-    pub(super) fn objection(&self) -> Option<String> {
+    pub(super) fn objection(&self, view: View) -> Option<String> {
         if self.status.brokers.is_empty() {
             return None;
         }
@@ -55,7 +56,7 @@ impl<'a> StopCheck<'a> {
             return Some("no quorum leader is known, so the metadata may be stale".to_owned());
         }
         self.quorum_objection()
-            .or_else(|| self.partition_objection())
+            .or_else(|| self.partition_objection(view))
     }
 
     /// Returns the registered brokers.
@@ -77,7 +78,7 @@ impl<'a> StopCheck<'a> {
         })
     }
 
-    fn partition_objection(&self) -> Option<String> {
+    fn partition_objection(&self, view: View) -> Option<String> {
         let mut at_risk = self.status.topics.iter().flat_map(|(topic, min_isr)| {
             let partitions = topic.partitions().iter().enumerate();
             partitions
@@ -85,8 +86,12 @@ impl<'a> StopCheck<'a> {
                 .map(|(index, partition)| (topic.name(), index, partition))
         });
         let (topic, index, first) = at_risk.next()?;
+        let example = match view {
+            View::Names => format!(", such as {topic}-{index}; its"),
+            View::Figures => "; the first one's".to_owned(),
+        };
         Some(format!(
-            "{} partition(s) would have too few in-sync replicas, such as {topic}-{index}; its replicas that are down, unreachable, \
+            "{} partition(s) would have too few in-sync replicas{example} replicas that are down, unreachable, \
              behind or stopping: {}",
             at_risk.count() + 1,
             self.missing(&first.replicas, &first.isr)

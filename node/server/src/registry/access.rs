@@ -1,18 +1,31 @@
-//! Authenticates requests as a Kafka listener does its connections, and applies the cluster's ACLs.
+//! Authenticates HTTP requests as a Kafka listener does its connections, and applies the cluster's ACLs.
+//!
+//! The monitoring listener uses this too.
 
-use std::{cell::RefCell, collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
+use std::{cell::RefCell, collections::BTreeSet, io, net::IpAddr, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use seedlog_core::{broker::schemas::Permission, security::TokenError};
-use tokio::time::sleep;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    time::{sleep, timeout},
+};
 
 use super::{
     Result,
     broker_handle::{BrokerHandle, Workers},
     failure,
 };
-use crate::{Clock, logging::escaped, oidc::Issuer, shard::LogLimiter, tls::Acceptor};
+use crate::{
+    Clock,
+    logging::escaped,
+    oidc::Issuer,
+    shard::LogLimiter,
+    tls::{Acceptor, ClientCertificate},
+};
 
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Slows down password guessing.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 /// How long a token with an unknown key waits for the issuer's new keys.
@@ -21,7 +34,7 @@ const PASSWORDS_MAX: usize = 4_096;
 /// Bounds a turn of the event loop.
 const SUBJECTS_PER_QUERY: usize = 500;
 
-/// The security of the Kafka listener that the registry follows.
+/// The security of the Kafka listener that an HTTP server follows.
 #[derive(Clone, Debug)]
 pub(crate) struct Security {
     pub(crate) listener: usize,
@@ -32,13 +45,30 @@ pub(crate) struct Security {
     pub(crate) has_acls: bool,
 }
 
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
+
 #[derive(Clone)]
-pub(super) struct Caller {
-    pub(super) user: String,
-    pub(super) host: IpAddr,
+pub(crate) struct Caller {
+    pub(crate) user: String,
+    pub(crate) host: IpAddr,
+    pub(crate) certificate: Option<Arc<ClientCertificate>>,
 }
 
-pub(super) struct Guard {
+impl Caller {
+    pub(crate) fn anonymous(host: IpAddr) -> Self {
+        Self {
+            user: "ANONYMOUS".to_owned(),
+            host,
+            certificate: None,
+        }
+    }
+}
+
+pub(crate) struct Guard {
+    /// Names the server in the log.
+    server: &'static str,
     security: Security,
     /// The cache keys of accepted passwords, since every request repeats one.
     passwords: RefCell<BTreeSet<Vec<u8>>>,
@@ -48,8 +78,9 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    pub(super) fn new(security: Security) -> Self {
+    pub(crate) fn new(server: &'static str, security: Security) -> Self {
         Self {
+            server,
             security,
             passwords: RefCell::default(),
             hashers: Workers::new(1),
@@ -58,12 +89,40 @@ impl Guard {
         }
     }
 
-    pub(super) fn tls(&self) -> Option<&Acceptor> {
-        self.security.tls.as_deref()
+    pub(crate) const fn security(&self) -> &Security {
+        &self.security
+    }
+
+    /// Runs the TLS handshake, if the listener has one.
+    pub(crate) async fn accept(
+        &self,
+        stream: TcpStream,
+        host: IpAddr,
+    ) -> Option<(Box<dyn Stream>, Caller)> {
+        let Some(tls) = &self.security.tls else {
+            return Some((Box::new(stream), Caller::anonymous(host)));
+        };
+        let handshake = timeout(HANDSHAKE_TIMEOUT, tls.accept_stream(stream));
+        match handshake.await.ok()? {
+            Ok((stream, client)) => {
+                let peer = Caller {
+                    user: client.name,
+                    host,
+                    certificate: client.certificate,
+                };
+                Some((Box::new(stream), peer))
+            }
+            Err(error) => {
+                if error.kind() == io::ErrorKind::InvalidData {
+                    self.warn(host, &format!("TLS: {error}"));
+                }
+                None
+            }
+        }
     }
 
     /// Without SASL, the caller is the `peer` that the connection's certificate names.
-    pub(super) async fn authenticate(
+    pub(crate) async fn authenticate(
         &self,
         broker_handle: &BrokerHandle,
         peer: &Caller,
@@ -84,7 +143,7 @@ impl Guard {
         match user {
             Ok(user) => Ok(Caller {
                 user,
-                host: peer.host,
+                ..peer.clone()
             }),
             Err(reason) => {
                 self.warn(peer.host, reason);
@@ -143,7 +202,7 @@ impl Guard {
     }
 
     /// Returns the subjects on which the caller has a permission. The empty name stands for the cluster.
-    pub(super) async fn permitted(
+    pub(crate) async fn permitted(
         &self,
         broker_handle: &BrokerHandle,
         caller: &Caller,
@@ -165,9 +224,9 @@ impl Guard {
         Ok(permitted)
     }
 
-    pub(super) fn warn(&self, peer: IpAddr, reason: &str) {
+    pub(crate) fn warn(&self, peer: IpAddr, reason: &str) {
         if let Some(more) = self.warnings.borrow_mut().admit(self.clock.instant()) {
-            tracing::warn!(%peer, more, reason = escaped(reason), "schema registry request denied");
+            tracing::warn!(%peer, more, reason = escaped(reason), "{} request denied", self.server);
         }
     }
 }

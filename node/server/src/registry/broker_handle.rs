@@ -22,10 +22,10 @@ pub(crate) enum Message {
     Access(Query),
 }
 
-pub(super) struct BrokerHandle(mpsc::Sender<Message>);
+pub(crate) struct BrokerHandle(mpsc::Sender<Message>);
 
 impl BrokerHandle {
-    pub(super) fn new() -> (Self, mpsc::Receiver<Message>) {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<Message>) {
         let (sender, receiver) = mpsc::channel(16);
         (Self(sender), receiver)
     }

@@ -53,7 +53,7 @@ impl Server {
     pub(super) fn new(broker_handle: BrokerHandle, security: Security) -> Self {
         Self {
             broker_handle,
-            guard: Guard::new(security),
+            guard: Guard::new("schema registry", security),
             parsers: Workers::new(2),
             api: Api::default(),
             body_bytes: Semaphore::new(ALL_BODIES_BYTES_MAX),

@@ -2,7 +2,6 @@
 
 use std::{
     cell::Cell,
-    convert::Infallible,
     io,
     net::{self, IpAddr},
     rc::Rc,
@@ -14,17 +13,16 @@ use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use seedlog_schema::STACK_BYTES;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     runtime,
     sync::mpsc,
     task::{JoinHandle, LocalSet, spawn_local},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 
-use super::{Message, Security, access::Caller, broker_handle::BrokerHandle, http::Server};
+use super::{Message, Security, broker_handle::BrokerHandle, http::Server};
+use crate::tls::{UNTRUSTED, rejection};
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the next request's header. Longer than clients keep an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 const HEADER_BYTES_MAX: usize = 64 << 10;
@@ -32,10 +30,6 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// When a connection last sent an authenticated request.
 type LastUse = Rc<Cell<Option<Instant>>>;
-
-trait Stream: AsyncRead + AsyncWrite + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// Starts the REST thread. It ends when the returned receiver is dropped.
 pub(crate) fn spawn(
@@ -109,23 +103,19 @@ fn victim(connections: &[(LastUse, JoinHandle<()>)]) -> usize {
 
 async fn serve(server: Rc<Server>, stream: TcpStream, host: IpAddr, last_use: LastUse) {
     let _ = stream.set_nodelay(true);
-    let (stream, user): (Box<dyn Stream>, _) = match server.guard.tls() {
-        None => (Box::new(stream), "ANONYMOUS".to_owned()),
-        Some(tls) => match timeout(HANDSHAKE_TIMEOUT, tls.accept_stream(stream)).await {
-            Ok(Ok((stream, user))) => (Box::new(stream), user),
-            Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                return server.guard.warn(host, &format!("TLS: {error}"));
-            }
-            _ => return,
-        },
+    let Some((stream, peer)) = server.guard.accept(stream, host).await else {
+        return;
     };
-    let (server, peer, last_use) = (&*server, &Caller { user, host }, &last_use);
+    let (server, peer, last_use) = (&*server, &peer, &last_use);
     let service = service_fn(|request| async move {
-        Ok::<_, Infallible>(
-            server
-                .respond(peer, request, &|| last_use.set(Some(Instant::now())))
-                .await,
-        )
+        // The error closes the connection, so that a client with a new certificate opens another.
+        if peer.certificate.as_ref().is_some_and(|it| !it.is_trusted()) {
+            server.guard.warn(host, UNTRUSTED);
+            return Err(rejection(UNTRUSTED.to_owned()));
+        }
+        Ok(server
+            .respond(peer, request, &|| last_use.set(Some(Instant::now())))
+            .await)
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -15,7 +15,11 @@ mod listener;
 
 use seedlog_core::registry::{Error, api::failure};
 
-pub(crate) use self::{access::Security, broker_handle::Message, listener::spawn};
+pub(crate) use self::{
+    access::{Caller, Guard, Security, Stream},
+    broker_handle::{BrokerHandle, Message},
+    listener::spawn,
+};
 
 pub(crate) const WORKER_THREAD: &str = "seedlog-parser";
 

@@ -21,7 +21,7 @@ use super::{
     socket::{Origin, Socket},
     tasks::spawn,
 };
-use crate::tls::Tls;
+use crate::tls::{Tls, TlsClient};
 
 /// The accepted connections, as the limits count them.
 #[derive(Default)]
@@ -128,9 +128,10 @@ fn serve(
     stream: TcpStream,
     peer: SocketAddr,
     (listener, permit): (u16, Permit),
-    tls: Option<(Box<Tls>, String)>,
+    tls: Option<(Box<Tls>, TlsClient)>,
 ) {
-    let (tls, principal) = tls.unzip();
+    let (tls, client) = tls.unzip();
+    let (principal, certificate) = client.map(|it| (it.name, it.certificate)).unzip();
     let id = shard.borrow_mut().turn(|shard| {
         let id = ConnectionId(shard.next_connection);
         shard.next_connection += 1;
@@ -143,6 +144,7 @@ fn serve(
         let socket = Socket::new(stream, tls, shard.memory.open_account(id));
         let mut connection = Connection::new(socket, peer, origin, now);
         connection.login = shard.security.uses_sasl(listener).then_some(login);
+        connection.certificate = certificate.flatten();
         shard.connections.insert(id, connection);
         shard.feed(Call::Connected {
             connection: id,

@@ -3,6 +3,7 @@
 use std::{
     io::ErrorKind,
     net::SocketAddr,
+    sync::Arc,
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -25,6 +26,7 @@ use super::{
     socket::{Origin, Received, SHARE_BYTES, Socket, Trust},
     tasks::wake_after_io,
 };
+use crate::tls::ClientCertificate;
 
 /// The most frames fed per turn.
 const FRAMES_MAX: usize = 64;
@@ -38,6 +40,7 @@ pub(super) struct Connection {
     pub(super) origin: Origin,
     /// Set on a SASL listener until the machine has authenticated the peer.
     pub(super) login: Option<Login>,
+    pub(super) certificate: Option<Arc<ClientCertificate>>,
     /// The machine's budget for it is used up.
     pub(super) paused: bool,
     /// It is not read for now because of [writes on other threads](super::write_backlog).
@@ -85,6 +88,7 @@ impl Connection {
             peer,
             origin,
             login: None,
+            certificate: None,
             paused: false,
             awaits_writes: false,
             closing: false,

@@ -4,7 +4,7 @@ use std::{cell::RefCell, rc::Rc};
 
 use seedlog_core::broker::{Call, LimitUsage, mirroring};
 
-use super::Shard;
+use super::{Shard, schemas, tasks::spawn};
 use crate::monitor::{Query, Snapshot};
 
 /// Responds to the HTTP thread, if there is one.
@@ -12,6 +12,11 @@ pub(super) async fn serve_queries(shard: Rc<RefCell<Shard>>) {
     let Some(mut queries) = shard.borrow_mut().monitor.queries.take() else {
         return;
     };
+    let logins = shard.borrow_mut().monitor.logins.take();
+    if let Some(logins) = logins {
+        spawn(schemas::run(Rc::clone(&shard), logins));
+    }
+
     while let Some(query) = queries.recv().await {
         // A send fails if the HTTP client has left.
         shard.borrow_mut().turn(|shard| match query {

@@ -1,4 +1,4 @@
-//! The event loop's side of the schema registry's REST thread.
+//! The event loop's side of the schema registry's REST thread, and of the logins to the monitoring listener.
 
 use std::{cell::RefCell, rc::Rc};
 

@@ -5,32 +5,32 @@ use std::{
     io,
     net::SocketAddr,
     rc::Rc,
+    sync::Arc,
     time::Duration,
 };
 
-use seedlog_core::broker::Call;
+use seedlog_core::{broker::Call, sorted::StableSort};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    task::spawn_blocking,
+    task::{spawn_blocking, yield_now},
     time::{sleep, timeout},
 };
 
 use super::{Shard, tasks::spawn};
-use crate::tls::{Acceptor, HandshakeStep, Tls, is_rejection};
+use crate::tls::{Acceptor, HandshakeStep, Tls, TlsClient, UNTRUSTED, is_rejection, rejection};
 
 const TICK: Duration = Duration::from_secs(1);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 const ALERT_LINGER: Duration = Duration::from_secs(1);
 const ALERT_DRAIN_BYTES: u64 = 64 * 1024;
 
-/// Returns the session and the peer's principal.
 pub(super) async fn handshake(
     shard: &RefCell<Shard>,
     acceptor: &Acceptor,
     stream: &mut TcpStream,
     peer: SocketAddr,
-) -> Option<(Box<Tls>, String)> {
+) -> Option<(Box<Tls>, TlsClient)> {
     let (silence, has_begun, is_computing) = <(Cell<Duration>, Cell<bool>, Cell<bool>)>::default();
     let on_step = |step| {
         is_computing.set(step == HandshakeStep::Computing);
@@ -81,12 +81,33 @@ pub(super) async fn reload_certificates(shard: Rc<RefCell<Shard>>) {
         sleep(RELOAD_INTERVAL).await;
         let security = shard.borrow().security.clone();
         let dynamic = shard.borrow().machine.dynamic_tls_settings();
-        if spawn_blocking(move || security.reload(&dynamic))
-            .await
-            .is_err()
-        {
-            return;
+        match spawn_blocking(move || security.reload(&dynamic)).await {
+            Ok(true) => drop_untrusted(&shard).await,
+            Ok(false) => {}
+            Err(_) => return,
         }
+    }
+}
+
+/// Closes the connections whose client certificate a reloaded trust store does not admit.
+async fn drop_untrusted(shard: &RefCell<Shard>) {
+    let mut clients =
+        Vec::from_iter(
+            shard.borrow().connections.iter().filter_map(|(id, it)| {
+                Some((*id, it.peer(), Arc::clone(it.certificate.as_ref()?)))
+            }),
+        );
+    let verify = move || {
+        clients.retain(|(.., certificate)| !certificate.is_trusted());
+        clients.stable_sort_by_key(|(id, ..)| *id);
+        clients
+    };
+    for (id, peer, _) in spawn_blocking(verify).await.unwrap_or_default() {
+        shard.borrow_mut().turn(|shard| {
+            shard.log_tls_failure(None, &peer.to_string(), &rejection(UNTRUSTED.to_owned()));
+            shard.drop_connection(id);
+        });
+        yield_now().await;
     }
 }
 

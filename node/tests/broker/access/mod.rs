@@ -3,7 +3,9 @@
 mod abuse;
 mod every_api;
 mod generator;
+mod http;
 mod nodes;
+mod open_connections;
 mod outages;
 mod quotas;
 mod revocation;

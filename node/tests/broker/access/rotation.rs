@@ -19,7 +19,7 @@ const NODES: [usize; 3] = [1, 2, 3];
 /// Below the session timeout, after which a node that cannot log in would be fenced.
 const WRITE_MAX: Duration = Duration::from_secs(8);
 
-fn node_login(user: &str, password: &str) -> String {
+pub(super) fn node_login(user: &str, password: &str) -> String {
     let login = format!(
         "scram-sha-256.sasl.jaas.config={}",
         jaas(SCRAM, user, password, "")

@@ -11,7 +11,7 @@ use crate::{
 };
 
 pub const SETTINGS: &str = "seedlog.link.sync.interval.ms=100\noffsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n\
-    group.initial.rebalance.delay.ms=0\nseedlog.http.listener=127.0.0.1:0\n";
+    group.initial.rebalance.delay.ms=0\nseedlog.http.listener=127.0.0.1:0\nseedlog.http.security.listener=PLAINTEXT\n";
 
 #[derive(Debug)]
 pub struct Broker {

@@ -15,7 +15,7 @@ use rcgen::{
 };
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
-    pki_types::{CertificateDer, ServerName, pem::PemObject as _},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
 };
 use tempfile::{NamedTempFile, TempDir};
 
@@ -120,9 +120,28 @@ impl Certificates {
         Ok(stream)
     }
 
+    /// Like [`Self::connect`], with the certificate `name`.
+    pub fn connect_as(
+        &self,
+        name: &str,
+        address: SocketAddr,
+    ) -> Result<TlsStream, Box<dyn std::error::Error>> {
+        let mut stream = self.begin_handshake_as(Some(name), address)?;
+        stream.conn.complete_io(&mut stream.sock)?;
+        Ok(stream)
+    }
+
     /// Like [`Self::connect`], but only sends the ClientHello.
     pub fn begin_handshake(
         &self,
+        address: SocketAddr,
+    ) -> Result<TlsStream, Box<dyn std::error::Error>> {
+        self.begin_handshake_as(None, address)
+    }
+
+    fn begin_handshake_as(
+        &self,
+        name: Option<&str>,
         address: SocketAddr,
     ) -> Result<TlsStream, Box<dyn std::error::Error>> {
         let mut roots = RootCertStore::empty();
@@ -131,8 +150,14 @@ impl Certificates {
         let provider = rustls::crypto::ring::default_provider();
         let config = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+            .with_root_certificates(roots);
+        let config = match name.map(|it| self.pem(it)) {
+            Some(file) => config.with_client_auth_cert(
+                vec![CertificateDer::from_pem_file(&file)?],
+                PrivateKeyDer::from_pem_file(&file)?,
+            )?,
+            None => config.with_no_client_auth(),
+        };
         let name = ServerName::IpAddress(address.ip().into());
         let mut session = ClientConnection::new(Arc::new(config), name)?;
         let mut socket = TcpStream::connect(address)?;

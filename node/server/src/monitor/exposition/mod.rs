@@ -21,6 +21,7 @@ use seedlog_core::{
 
 use super::{
     Snapshot,
+    access::View,
     event_log::Kind,
     health::{self, Health},
     lag::Lags,
@@ -31,6 +32,7 @@ pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0
 
 #[derive(Debug)]
 pub(super) struct Scrape {
+    pub(super) view: View,
     pub(super) snapshot: Snapshot,
     pub(super) lags: Lags,
     pub(super) meters: Arc<Meters>,
@@ -54,13 +56,25 @@ impl Collector for Scrape {
         out.cluster(status)?;
         out.quorum(status)?;
         out.replicas(status)?;
-        out.remote_logs(status)?;
         out.store(self.snapshot.store.as_ref())?;
         out.conditions(&self.snapshot.conditions)?;
-        out.links(&self.snapshot.links)?;
         out.scrub(status)?;
+        out.shares(&status.shares)?;
+        out.gauge(
+            "names_hidden",
+            "Whether this scrape lacks the metrics of topics, groups and links, which need a login",
+            self.view == View::Figures,
+        )?;
+        if self.view == View::Figures {
+            return Ok(());
+        }
+
+        // Every metric with a label that a user has chosen belongs here.
+        out.logs(status)?;
+        out.remote_logs(status)?;
+        out.links(&self.snapshot.links)?;
         out.groups(status, &self.lags)?;
-        out.shares(&status.shares, &self.lags)
+        out.share_groups(&status.shares, &self.lags)
     }
 }
 
@@ -264,7 +278,10 @@ impl Writer<'_> {
             "offline_replicas",
             "Replicas on this broker whose log is unusable",
             offline.count(),
-        )?;
+        )
+    }
+
+    fn logs(&mut self, status: &Status) -> fmt::Result {
         let open = status
             .replicas
             .iter()
@@ -350,7 +367,7 @@ impl Writer<'_> {
         )
     }
 
-    fn shares(&mut self, shares: &ShareStatus, lags: &Lags) -> fmt::Result {
+    fn share_groups(&mut self, shares: &ShareStatus, lags: &Lags) -> fmt::Result {
         let partitions = || {
             shares
                 .partitions
@@ -373,7 +390,10 @@ impl Writer<'_> {
             "share_group_lag",
             "The offsets below the high watermark that are not complete",
             known,
-        )?;
+        )
+    }
+
+    fn shares(&mut self, shares: &ShareStatus) -> fmt::Result {
         self.gauge(
             "share_sessions",
             "Open share sessions",
