@@ -36,6 +36,12 @@ groups:
       - alert: SeedlogDiskAlmostFull
         expr: seedlog_disk_usable_bytes / seedlog_disk_total_bytes < 0.1
         for: 5m
+      - alert: SeedlogScrapeWithoutLogin
+        # A node without replicas, such as a controller, has no such metrics.
+        expr: seedlog_names_hidden == 1 and seedlog_replicas > 0
+        for: 15m
+        annotations:
+          description: Prometheus gets no metrics of topics, groups and links, so SeedlogGroupLagging, SeedlogUploadLagGrowing and SeedlogMirrorBehind cannot fire. Give it a login with Describe on the cluster.
       - alert: SeedlogGroupLagging
         expr: sum by (group) (seedlog_group_lag) > 10000
         for: 10m

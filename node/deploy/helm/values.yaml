@@ -47,6 +47,15 @@ rack:
   enabled: false
   topologyKey: topology.kubernetes.io/zone
 
+# A PodMonitor for the Prometheus Operator.
+podMonitor:
+  enabled: false
+  # Those by which your Prometheus selects it.
+  labels: {}
+  # With an authorizer, the metrics of topics, groups and links need a login to CLIENT with Describe on the cluster. An existing Secret
+  # with the keys username and password for SASL, or tls.crt and tls.key for SSL; and ca.pem for TLS.
+  loginSecret: ""
+
 clusterDomain: cluster.local
 # How long any DNS cache may keep a pod's old address. A recreated pod joins the cluster only after this time.
 dnsCacheSeconds: 30

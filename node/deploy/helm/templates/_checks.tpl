@@ -17,6 +17,9 @@
 {{- if and (.Values.serviceAccount).annotations (not (include "seedlog.createsAccount" .)) }}
 {{- fail "serviceAccount.annotations needs serviceAccount.create" }}
 {{- end }}
+{{- if and (not (.Values.podMonitor).enabled) (or (.Values.podMonitor).loginSecret (.Values.podMonitor).labels) }}
+{{- fail "podMonitor.loginSecret and podMonitor.labels need podMonitor.enabled" }}
+{{- end }}
 {{- if and (.Values.rack).enabled (hasKey $settings "broker.rack") }}
 {{- fail "rack.enabled replaces broker.rack; remove one of them" }}
 {{- end }}

@@ -69,6 +69,8 @@ def test_a_setting_is_applied_once(release: Release, flag: str, line: str) -> No
         ("tiering.region=north", "tiering.url"),
         ("restore.enabled=true", "tiering.url"),
         ("serviceAccount.annotations.a=b", "serviceAccount.create"),
+        ("podMonitor.loginSecret=prometheus", "podMonitor.enabled"),
+        ("podMonitor.enabled=true,podMonitor.loginSecret=prometheus", "needs an authorizer"),
         ("rack.enabled=true,config.broker.rack=a", "broker.rack"),
         ("external.enabled=true", "would let anyone outside in"),
         (f"{EXTERNAL},external.type=LoadBalancer", "external.host"),
@@ -126,6 +128,17 @@ def test_the_usual_values_reach_their_objects(release: Release) -> None:
     for container in spec["initContainers"] + spec["containers"]:
         assert {"name": "A", "value": "b"} in container["env"] and container["envFrom"] == [{"secretRef": {"name": "keys"}}]
         assert container["imagePullPolicy"] == "Never" and not container["securityContext"]["readOnlyRootFilesystem"]
+
+
+def test_prometheus_logs_in_to_the_guides_cluster(release: Release) -> None:
+    guide = release.work / "guide.yaml"
+    guide.write_text(re.findall(r"```yaml\n(.*?)```", (CHECKOUT / "book/src/guide/kubernetes.md").read_text(), re.DOTALL)[0])
+    flags = ("-f", str(guide), "--set", "podMonitor.enabled=true,podMonitor.loginSecret=prometheus")
+    # The test cluster lacks the operator's resource types.
+    result = release.try_deploy(*flags, "--show-only", "templates/pod-monitor.yaml", verb=("template",))
+    server = f"serverName: kafka-0.kafka-nodes.{release.namespace}.svc.cluster.local"
+    for line in ("scheme: https", server, 'password: {name: "prometheus", key: password}'):
+        assert line in result.stdout, result.stderr
 
 
 def test_every_value_of_the_old_chart_is_accepted(release: Release) -> None:

@@ -17,3 +17,16 @@ tests:
           - {labels: '{alertname="SeedlogUploadLagGrowing",topic="growing"}', value: 1}
           - {labels: '{alertname="SeedlogRemoteSegmentsNearLimit"}', value: 1}
           - {labels: '{alertname="SeedlogRestoreUnfinished"}', value: 1}
+  - interval: 5m
+    input_series:
+      - {series: 'seedlog_names_hidden{instance="anonymous"}', values: 1+0x6}
+      - {series: 'seedlog_replicas{instance="anonymous"}', values: 3+0x6}
+      - {series: 'seedlog_names_hidden{instance="logged-in"}', values: 0+0x6}
+      - {series: 'seedlog_replicas{instance="logged-in"}', values: 3+0x6}
+      - {series: 'seedlog_names_hidden{instance="controller"}', values: 1+0x6}
+      - {series: 'seedlog_replicas{instance="controller"}', values: 0+0x6}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="SeedlogScrapeWithoutLogin",instance="anonymous"}', value: 1}

@@ -14,6 +14,7 @@ const { chromium } = require("playwright-core");
 const { CHROMIUM, OUT, PROMETHEUS, SEEDLOG_BIN } = process.env;
 const RUN = join(OUT, "run");
 const MARKUP = `</td><b id="injected">&amp;"\\\n`;
+const LOGIN = { Authorization: `Basic ${btoa("prometheus:hunter2")}` };
 const nodes = [1, 2, 3].map((id) => ({ id }));
 const children = [];
 let browser;
@@ -46,7 +47,9 @@ function start(node) {
     KAFKA_SASL_ENABLED_MECHANISMS: "PLAIN",
     KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL: "PLAIN",
     KAFKA_LISTENER_NAME_INTERNAL_PLAIN_SASL_JAAS_CONFIG:
-      `org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="hunter2" user_node="hunter2";`,
+      `org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="hunter2" user_node="hunter2" user_prometheus="hunter2";`,
+    KAFKA_AUTHORIZER_CLASS_NAME: "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    KAFKA_SUPER_USERS: "User:node;User:ANONYMOUS",
     KAFKA_CONTROLLER_LISTENER_NAMES: "CONTROLLER",
     KAFKA_CONTROLLER_QUORUM_VOTERS: nodes.map(({ id, controller }) => `${id}@${controller}`).join(),
     KAFKA_LOG_DIRS: `data-${node.id}`,
@@ -82,7 +85,7 @@ const sees = (query, ...values) => eventually(async () => {
 
 /** Returns the text of the status page. Fails if the page logs an error, loads anything else or contains injected markup. */
 async function visit(node, screenshot, options = {}) {
-  const page = await browser.newPage({ viewport: { width: 1200, height: 1000 }, ...options });
+  const page = await browser.newPage({ viewport: { width: 1200, height: 1000 }, extraHTTPHeaders: LOGIN, ...options });
   const url = `http://${node.http}/`;
   const problems = [];
   page.on("console", (message) => problems.push(message.text()));
@@ -109,7 +112,11 @@ before(async () => {
   writeFileSync(join(RUN, "prometheus.yml"), JSON.stringify({
     global: { scrape_interval: "3s", evaluation_interval: "1s" },
     rule_files: [join(__dirname, "../../../deploy/alerts.yml")],
-    scrape_configs: [{ job_name: "seedlog", static_configs: [{ targets: nodes.map((node) => node.http) }] }],
+    scrape_configs: [{
+      job_name: "seedlog",
+      basic_auth: { username: "prometheus", password: "hunter2" },
+      static_configs: [{ targets: nodes.map((node) => node.http) }],
+    }],
   }));
   launch("prometheus", PROMETHEUS, ["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", `--web.listen-address=${prometheus}`]);
 });
@@ -123,6 +130,7 @@ test("a node without a quorum is healthy but not ready", async () => {
 });
 
 test("Prometheus sees a healthy cluster and a lagging group", async () => {
+  cli("acl add prometheus --cluster --operation describe");
   cli("topic create orders --partitions 30 --replication-factor 3");
   // Two of these partitions have no replica on the group's coordinator.
   cli("topic create clicks --partitions 3 --replication-factor 1");
@@ -200,7 +208,8 @@ test("a restart and a consumer that catches up clear the alerts", async () => {
   cli("consume -t orders --group billing -n 19500");
   await sees(`sum(seedlog_group_lag{group="billing"})`, 0);
   await sees(`ALERTS{alertname!="SeedlogDiskAlmostFull"}`);
-  const bodies = await Promise.all(["/", "/metrics"].map(async (path) => (await fetch(`http://${nodes[0].http}${path}`)).text()));
-  assert.doesNotMatch([...bodies, ...nodes.map(log)].join(), /hunter2/);
+  const bodies = (headers) => Promise.all(["/", "/metrics"].map(async (path) => (await fetch(`http://${nodes[0].http}${path}`, { headers })).text()));
+  assert.doesNotMatch((await bodies({})).join(), /orders|billing|127\.0\.0\.1/);
+  assert.doesNotMatch([...await bodies(LOGIN), ...nodes.map(log)].join(), /hunter2/);
   assert.equal(log(nodes[2]).match(/topic created topic=orders/g).length, 1, "history is not logged again");
 });
