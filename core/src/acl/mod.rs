@@ -5,6 +5,7 @@
 
 mod filter;
 mod host;
+mod origin;
 mod review;
 mod set;
 mod subject;
@@ -13,11 +14,14 @@ mod tests;
 
 use std::borrow::Cow;
 
-pub use self::review::{AclFlaw, SUBNETS_LEVEL};
 pub(crate) use self::{
     filter::AclFilter,
     set::Acls,
     subject::{Authorizer, Subject},
+};
+pub use self::{
+    origin::{AclDifference, AclOrigin},
+    review::{AclFlaw, SUBNETS_LEVEL},
 };
 use crate::protocol::{ErrorCode, messages::create_acls_request::AclCreation};
 

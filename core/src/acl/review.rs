@@ -50,19 +50,22 @@ impl AclFlaw {
     /// Reviews an ACL of a request.
     #[must_use]
     pub fn of(acl: &AclCreation) -> Option<Self> {
-        let acl = Acl::from(acl);
-        let invalid = acl.validate().err().map(Self::Invalid);
-        let is_other_form = || match Host::parse(&acl.host) {
-            Some(Host::Address(address)) => kafka_text(address).as_deref() != Some(&acl.host),
-            _ => false,
-        };
-        invalid
-            .or_else(|| acl.never_matches())
-            .or_else(|| is_other_form().then_some(Self::AddressForm))
+        Acl::from(acl).flaw()
     }
 }
 
 impl Acl<'_> {
+    pub(super) fn flaw(&self) -> Option<AclFlaw> {
+        let invalid = self.validate().err().map(AclFlaw::Invalid);
+        let is_other_form = || match Host::parse(&self.host) {
+            Some(Host::Address(address)) => kafka_text(address).as_deref() != Some(&self.host),
+            _ => false,
+        };
+        invalid
+            .or_else(|| self.never_matches())
+            .or_else(|| is_other_form().then_some(AclFlaw::AddressForm))
+    }
+
     /// Returns why no request can match this ACL.
     pub(super) fn never_matches(&self) -> Option<AclFlaw> {
         if !self.principal.starts_with("User:") {

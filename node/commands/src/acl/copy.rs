@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 
 use seedlog_core::{
-    AclFlaw,
+    AclFlaw, AclOrigin,
     protocol::messages::{CreateAclsRequestData, create_acls_request::AclCreation},
     sorted::StableSort,
 };
 
 use super::{
-    CLUSTER, DENY, Operation, TOPIC, TRANSACTIONAL_ID,
+    CLUSTER, DENY, TRANSACTIONAL_ID,
     authorizer::{Authorizer, OPEN_WITHOUT_ACL},
     describe, find,
 };
 use crate::{
     bootstrap::{Bootstrap, CommandError},
-    extended_session::{ExtendedSession, check, wire},
+    extended_session::{ExtendedSession, check},
     output::{print, print_error},
 };
 
@@ -83,9 +83,13 @@ impl SourceAcls {
                 .map_err(|cause| failure(format!("cannot copy `{}`: {cause}", describe(acl))))?;
         }
 
+        let origin = AclOrigin {
+            is_seedlog: self.authorizer.is_seedlog(),
+            matches_subnets: self.authorizer.matches_subnets(),
+        };
         let mut count = 0;
         for acl in &self.acls {
-            if let Some(cause) = self.difference(acl, here) {
+            if let Some(cause) = origin.difference(acl, |user| here.is_super_user(user)) {
                 let label = if mode.is_forced { "warning: " } else { "" };
                 print_error(format_args!("{label}{}: {cause}", describe(acl)));
                 count += 1;
@@ -99,38 +103,6 @@ impl SourceAcls {
                  you let clients in"
             ))),
         }
-    }
-
-    /// Returns why an ACL would act differently here, or is a DENY that denies nothing.
-    fn difference(&self, acl: &AclCreation, here: &Authorizer) -> Option<String> {
-        let is_deny = acl.permission_type == DENY;
-        let flaw = match AclFlaw::of(acl) {
-            // Such an ALLOW may still imply Describe or an idempotent producer's InitProducerId, so its host counts.
-            Some(AclFlaw::TopicName | AclFlaw::Operation) if !is_deny => {
-                let plain = (acl.clone().with_resource_type(TOPIC))
-                    .with_resource_name(wire("any"))
-                    .with_operation(Operation::All as i8);
-                AclFlaw::of(&plain)
-            }
-            flaw => flaw,
-        };
-        match flaw {
-            Some(flaw @ AclFlaw::Invalid(_)) => Some(format!("it cannot be stored here: {flaw}")),
-            Some(AclFlaw::AddressForm) if self.authorizer.is_seedlog() => None,
-            Some(flaw @ AclFlaw::AddressForm) => Some(flaw.to_string()),
-            // Such an ALLOW admits nobody on Kafka either.
-            Some(AclFlaw::Host) if !is_deny => None,
-            Some(flaw) => Some(format!("it can never match here: {flaw}")),
-            None if has_subnet(acl) && !self.authorizer.matches_subnets() => Some(
-                "a subnet matches here, but not at a source before Kafka 4.4 or Seedlog 0.4.0"
-                    .to_owned(),
-            ),
-            None => None,
-        }
-        .or_else(|| {
-            (is_deny && here.is_super_user(acl.principal.as_str()))
-                .then(|| "it can never match here: the principal is in super.users".to_owned())
-        })
     }
 
     /// Compares what the clusters do about resources without an ACL. Fails if only this one is open, unless the copy is forced.
