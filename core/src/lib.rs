@@ -98,7 +98,7 @@ mod test_requests;
 mod work;
 
 #[doc(hidden)]
-pub use acl::{AclDifference, AclFlaw, AclOrigin, SUBNETS_LEVEL};
+pub use acl::{AclDifference, AclFlaw, AclOrigin, KAFKA_SUBNETS, SUBNETS_LEVEL};
 #[doc(hidden)]
 pub use coordinator::{RecordField, decode_internal_record};
 use seedlog_wire::id_ranges;

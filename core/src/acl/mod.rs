@@ -12,30 +12,32 @@ mod subject;
 #[cfg(test)]
 mod tests;
 
-use std::borrow::Cow;
+use std::{borrow::Cow, fmt};
 
 pub(crate) use self::{
     filter::AclFilter,
-    set::Acls,
+    set::{Acls, Pattern},
     subject::{Authorizer, Subject},
 };
 pub use self::{
     origin::{AclDifference, AclOrigin},
-    review::{AclFlaw, SUBNETS_LEVEL},
+    review::{AclFlaw, KAFKA_SUBNETS, SUBNETS_LEVEL},
 };
 use crate::protocol::{ErrorCode, messages::create_acls_request::AclCreation};
 
 /// The name of the only cluster resource.
 pub(crate) const CLUSTER: &str = "kafka-cluster";
 /// As a literal resource name or a host, matches all.
-const WILDCARD: &str = "*";
+pub(crate) const WILDCARD: &str = "*";
+/// As a principal, matches all.
+const ANY_PRINCIPAL: &str = "User:*";
 
 // Kafka's pattern types.
-const LITERAL: i8 = 3;
-const PREFIXED: i8 = 4;
+pub(crate) const LITERAL: i8 = 3;
+pub(crate) const PREFIXED: i8 = 4;
 // Kafka's permission types.
-const DENY: i8 = 2;
-const ALLOW: i8 = 3;
+pub(crate) const DENY: i8 = 2;
+pub(crate) const ALLOW: i8 = 3;
 // Kafka's highest codes. ACLs for delegation tokens and two-phase commit are stored, although no API checks them.
 const RESOURCE_TYPE_MAX: i8 = 7;
 const OPERATION_MAX: i8 = TWO_PHASE_COMMIT;
@@ -165,10 +167,58 @@ impl Acl<'_> {
             .try_for_each(|(holds, message)| holds.then_some(()).ok_or(message))
     }
 
+    pub(crate) fn into_owned(self) -> Acl<'static> {
+        Acl {
+            resource_type: self.resource_type,
+            pattern_type: self.pattern_type,
+            name: self.name.into_owned().into(),
+            principal: self.principal.into_owned().into(),
+            host: self.host.into_owned().into(),
+            operation: self.operation,
+            permission_type: self.permission_type,
+        }
+    }
+
+    pub(crate) fn names_one_topic_or_group(&self) -> bool {
+        [Resource::Topic as i8, Resource::Group as i8].contains(&self.resource_type)
+            && self.pattern_type == LITERAL
+            && self.name != WILDCARD
+    }
+
+    /// Returns whether this ALLOW has every operation that another has.
+    pub(crate) fn grants_all_of(&self, other: &Acl<'_>) -> bool {
+        let mut operations = Operation::CONCRETE.into_iter();
+        operations.all(|operation| self.covers(operation) || !other.covers(operation))
+    }
+
     /// Only an ALLOW extends to implied operations.
     fn covers(&self, operation: Operation) -> bool {
         let is_named = |operation: &Operation| *operation as i8 == self.operation;
         [operation, Operation::All].iter().any(is_named)
             || (self.permission_type == ALLOW && operation.implied_by().iter().any(is_named))
+    }
+}
+
+/// Cuts the users' texts short.
+impl fmt::Display for Acl<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let permission = match self.permission_type {
+            ALLOW => "an ALLOW",
+            _ => "a DENY",
+        };
+        let mut operations = Operation::CONCRETE.into_iter().chain([Operation::All]);
+        match operations.find(|it| *it as i8 == self.operation) {
+            Some(operation) => write!(f, "{permission} of {operation:?}")?,
+            None => write!(f, "{permission} of operation {}", self.operation)?,
+        }
+        let prefix = match self.pattern_type {
+            PREFIXED => "the prefix ",
+            _ => "",
+        };
+        let (principal, name, host) = (&self.principal, &self.name, &self.host);
+        write!(
+            f,
+            " for {principal:.100} on {prefix}{name:.100} from {host:.100}"
+        )
     }
 }

@@ -16,6 +16,8 @@ use crate::{
 
 /// The lowest level of `seedlog.metadata.version` at which a host may be a subnet.
 pub const SUBNETS_LEVEL: u16 = 8;
+/// Kafka's feature and its level 4.4-IV1, from which a host may be a subnet.
+pub const KAFKA_SUBNETS: (&str, i16) = ("metadata.version", 32);
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// Users' texts are cut to this many characters in a condition.
 const QUOTED_CHARS_MAX: usize = 100;

@@ -4,11 +4,11 @@ use std::hash::{Hash, Hasher};
 
 use siphasher::sip::SipHasher13;
 
-use super::{Acl, DENY, LITERAL, PREFIXED, WILDCARD};
+use super::{ANY_PRINCIPAL, Acl, DENY, LITERAL, PREFIXED, WILDCARD};
 use crate::sorted::SortedSet;
 
 /// A resource type, a pattern type and a name.
-pub(super) type Pattern<'a> = (i8, i8, &'a str);
+pub(crate) type Pattern<'a> = (i8, i8, &'a str);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Acls {
@@ -70,7 +70,7 @@ impl Acls {
     }
 
     /// Lists the ACLs of a pattern, from the first of `principal` on.
-    pub(super) fn of<'a>(
+    pub(crate) fn of<'a>(
         &'a self,
         pattern: Pattern<'a>,
         principal: &'a str,
@@ -94,6 +94,40 @@ impl Acls {
             .into_iter()
             .chain(prefixes)
             .filter(|pattern| self.of(*pattern, "").next().is_some())
+    }
+
+    /// Lists the ACLs that apply to every resource of a pattern.
+    pub(crate) fn covering<'a>(
+        &'a self,
+        pattern: Pattern<'a>,
+    ) -> impl Iterator<Item = &'a Acl<'a>> {
+        self.wider(pattern).flat_map(|wider| self.of(wider, ""))
+    }
+
+    /// Lists those of them that apply to every client of another ACL.
+    pub(crate) fn including<'a>(
+        &'a self,
+        pattern: Pattern<'a>,
+        other: &'a Acl<'a>,
+    ) -> impl Iterator<Item = &'a Acl<'a>> {
+        let of_principal = move |wider, principal: &'a str| {
+            (self.of(wider, principal)).take_while(move |acl| acl.principal == principal)
+        };
+        (self.wider(pattern))
+            .flat_map(move |it| {
+                of_principal(it, &other.principal).chain(of_principal(it, ANY_PRINCIPAL))
+            })
+            .filter(move |acl| acl.host == WILDCARD || acl.host == other.host)
+    }
+
+    fn wider<'a>(
+        &'a self,
+        (resource_type, pattern_type, name): Pattern<'a>,
+    ) -> impl Iterator<Item = Pattern<'a>> {
+        self.patterns(resource_type, name)
+            .filter(move |(_, kind, name)| {
+                pattern_type == LITERAL || *kind == PREFIXED || *name == WILDCARD
+            })
     }
 
     /// Returns the longest proper prefix of `name` that may have prefixed ACLs: the one it shares with its predecessor.

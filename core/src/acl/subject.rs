@@ -2,15 +2,13 @@
 
 use std::net::IpAddr;
 
-use super::{ALLOW, Acl, Acls, CLUSTER, LITERAL, Operation, Resource, host::Host};
+use super::{ALLOW, ANY_PRINCIPAL, Acl, Acls, CLUSTER, LITERAL, Operation, Resource, host::Host};
 use crate::{
     config::{StaticConfig, broker_keys},
     forwarding::Principal,
     protocol::private::Permission,
     sorted::SortedSet,
 };
-
-const ANY_PRINCIPAL: &str = "User:*";
 
 /// A node's authorizer settings.
 #[derive(Debug)]
@@ -30,6 +28,14 @@ impl Authorizer {
                 .collect(),
             allow_if_no_acl: config.get(broker_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND) == Some(true),
         })
+    }
+
+    pub(crate) fn is_super_user(&self, principal: &str) -> bool {
+        self.super_users.contains(principal)
+    }
+
+    pub(crate) const fn is_open_without_acl(&self) -> bool {
+        self.allow_if_no_acl
     }
 
     /// Returns `None` for a super user.

@@ -206,6 +206,8 @@ pub(crate) enum Capability {
     LinkExclusions,
     /// The progress of copies between a link's clusters after its cutover.
     LinkCheckpoints,
+    /// The ACLs that a link has created, and the operator's consent to weaker mirrors.
+    LinkAcls,
     /// A mirror that replaces an unused `_schemas`.
     SchemasMirror,
     /// New ACLs whose host is a subnet, which earlier releases store and ignore.
@@ -243,6 +245,7 @@ impl Capability {
             Self::LinkSightings => ("a link's sightings", METADATA_VERSION, 8),
             Self::LinkExclusions => ("a link's exclusions", METADATA_VERSION, 7),
             Self::LinkCheckpoints => ("a link's checkpoints", METADATA_VERSION, 7),
+            Self::LinkAcls => ("a link's ACLs and its --force", METADATA_VERSION, 9),
             Self::SchemasMirror => ("mirrors of a registry's topic", METADATA_VERSION, 7),
             Self::SubnetAcls => ("subnets in ACLs", METADATA_VERSION, SUBNETS_LEVEL),
             Self::StoredMaxTimestamps => ("stored timestamps of segments", METADATA_VERSION, 8),

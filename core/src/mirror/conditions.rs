@@ -113,7 +113,9 @@ fn of_notes(now: Instant, link: &RunningLink) -> impl Iterator<Item = Condition>
             // After the cutover, the source may be shut down or get other uses.
             _ if is_stopped => return None,
             NoteKind::Unreachable => ConditionKind::SourceUnreachable,
-            NoteKind::NotMirrored | NoteKind::Conflict => ConditionKind::LinkIncomplete,
+            NoteKind::Weaker | NoteKind::NotMirrored | NoteKind::Conflict => {
+                ConditionKind::LinkIncomplete
+            }
             NoteKind::Stale => ConditionKind::LinkBehind,
             NoteKind::Waiting | NoteKind::Differs => return None,
         };

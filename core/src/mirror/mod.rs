@@ -3,7 +3,7 @@
 //! | part | runs on | job |
 //! | --- | --- | --- |
 //! | [`feed`], [`fetcher`] | each partition's leader | checks the source, and appends its batches |
-//! | [`survey`], [`syncer`] | the active broker with the lowest id | topics, configs, group offsets, promotion |
+//! | [`survey`], [`syncer`] | the active broker with the lowest id | topics, configs, ACLs, group offsets, promotion |
 //!
 //! The promise to users is that no group skips a record after a failover, and none skips or repeats one after a promotion. Three
 //! rules keep the first half:

@@ -115,6 +115,7 @@ impl View<'_> {
         let state = match topic.phase {
             Phase::Promoted | Phase::FailedOver => MirrorState::Stopped,
             _ if record.failure.is_some() => MirrorState::Failed,
+            _ if self.image.links.is_held(topic.topic_id) => MirrorState::Paused,
             Phase::Mirroring if !self.link.is_paused => MirrorState::Mirroring,
             Phase::Promoting if !self.link.is_paused => MirrorState::Promoting,
             _ => MirrorState::Paused,

@@ -124,6 +124,8 @@ fn old_offsets_fail_both_checks_and_name_their_cause() {
     target.node.start();
     new.await_checks(Some("cannot read group g: GROUP_AUTHORIZATION_FAILED"));
     new.ok("link alter old --exclude-groups g");
+    new.await_checks(Some("cannot read the source's ACLs"));
+    old.ok("acl remove ANONYMOUS --deny --cluster --operation describe");
     new.await_checks(None);
 }
 
@@ -257,6 +259,7 @@ fn copies_of_a_killed_run_are_never_taken_for_late_records() {
 /// Plays a command that copies.
 fn update(side: &Side, checkpoints: Vec<Checkpoint>, is_last: bool) {
     let command = LinkCommand {
+        accepts_weaker: false,
         name: "old".to_owned(),
         action: LinkAction::Checkpoint(CheckpointUpdate {
             owner: 7,

@@ -79,7 +79,11 @@ fn failover_aborts_open_transactions_and_the_old_primary_returns_as_a_standby() 
     new.follow_book("Finish", &old);
     source.node.start();
     old.ok("topic delete t");
-    old.follow_book("Mirror", &new);
+    // One broker cannot hold three replicas.
+    old.ok(&format!(
+        "link create old --source {} --force",
+        new.servers()
+    ));
     assert_eq!(old.assert_mirrors(&new, "t", 0), 5);
 }
 

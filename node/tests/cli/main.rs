@@ -17,6 +17,7 @@ mod inspection;
 mod kafka_tools;
 mod lifecycle;
 mod link_cutovers;
+mod link_protection;
 mod linking;
 mod schema_cli;
 mod scripting;

@@ -20,8 +20,9 @@ use crate::{
 };
 
 /// The highest version of each API in each [`Era`].
-const VERSIONS: [(ApiKey, [i16; 3]); 10] = [
+const VERSIONS: [(ApiKey, [i16; 3]); 11] = [
     (ApiKey::ApiVersions, [i16::MAX; 3]),
+    (ApiKey::DescribeAcls, [1, 2, 3]),
     (ApiKey::DescribeConfigs, [1, 2, 4]),
     (ApiKey::DescribeGroups, [1, 5, 6]),
     (ApiKey::Fetch, [6, 11, 17]),
@@ -66,6 +67,10 @@ impl Broker<'_> {
             }
             RequestBody::Metadata(request) => self.metadata(request),
             RequestBody::DescribeConfigs(request) => self.configs(request),
+            RequestBody::DescribeAcls(_) => message!(m::DescribeAclsResponseData {
+                error_code: ErrorCode::SecurityDisabled.code()
+            })
+            .into(),
             RequestBody::ListOffsets(request) => self.list_offsets(request),
             RequestBody::OffsetForLeaderEpoch(request) => self.epoch_ends(request),
             RequestBody::ListGroups(_) => self.groups(version),
@@ -147,8 +152,9 @@ impl Broker<'_> {
                         partition_index: PARTITIONS[index].1,
                         leader_id: log.leader,
                         leader_epoch: log.epoch(),
-                        replica_nodes: (1..=BROKERS).collect(),
-                        isr_nodes: (1..=BROKERS).collect()
+                        // With more, a mirror in a cluster of one broker would be weaker than its source.
+                        replica_nodes: vec![log.leader],
+                        isr_nodes: vec![log.leader]
                     }));
             }
             topic.with_name(Some(name))

@@ -96,6 +96,7 @@ impl Balancer {
             // These are frequent and move no replica. While a goal is out of reach, each would cause a new plan.
             Record::NoOp(_)
             | Record::Acl(_)
+            | Record::LinkAcl(_)
             | Record::ClientQuota(_)
             | Record::RateQuota(_)
             | Record::ScramCredential(_)

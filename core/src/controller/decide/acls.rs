@@ -62,7 +62,8 @@ pub(crate) fn create(
             // A rollback of one broker would end the ACL's effect.
             result.error_code = ErrorCode::UnsupportedVersion.code();
             result.error_message = Some(wire_string(&message));
-        } else if !image.acls().all().contains(&acl) {
+        } else if !image.acls().all().contains(&acl) || image.links.acl_owner(&acl).is_some() {
+            // The record takes an ACL over from a link, which then no longer removes it.
             new.insert(acl);
         }
         reply.results.push(result);

@@ -24,7 +24,9 @@ use crate::{
     ids::{TopicIdPartition, Uuid},
     protocol::{
         ErrorCode,
-        private::linking::{Checkpoint, Failure, FailureKind, LinkAction, LinkSpec, Phase},
+        private::linking::{
+            Checkpoint, Failure, FailureKind, LinkAction, LinkCommand, LinkSpec, Phase,
+        },
     },
     sorted::SortedSet,
 };
@@ -38,14 +40,18 @@ pub(crate) fn command(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     rng: &mut dyn Rng,
-    name: &str,
-    action: LinkAction,
+    command: &LinkCommand,
 ) -> Result<Vec<Vec<Record>>, ApiError> {
+    let (name, action) = (command.name.as_str(), command.action.clone());
     check(image, name, &action)?;
+    if command.accepts_weaker && matches!(action, LinkAction::Create(_) | LinkAction::Alter(_)) {
+        require(image, Capability::LinkAcls)?;
+    }
     let Some(mut link) = image.links.all().find(|link| link.name == name).cloned() else {
-        return create(image, rng, name, action).map(|records| vec![records]);
+        return create(image, rng, command).map(|records| vec![records]);
     };
-    let (mut groups, mut with_link) = (Vec::new(), Vec::new());
+    let consent = Vec::from_iter(change_consent(image, link.id, command));
+    let (mut groups, mut with_link) = (Vec::new(), consent);
     match action {
         LinkAction::Create(spec) if is_unchanged(image, &link, &spec) => return Ok(groups),
         LinkAction::Create(_) | LinkAction::Preview(_) => {
@@ -118,10 +124,10 @@ pub(crate) fn cancel_promotions(
 fn create(
     image: &MetadataImage,
     rng: &mut dyn Rng,
-    name: &str,
-    action: LinkAction,
+    command: &LinkCommand,
 ) -> Result<Vec<Record>, ApiError> {
-    let LinkAction::Create(spec) = action else {
+    let name = &command.name;
+    let LinkAction::Create(spec) = command.action.clone() else {
         return Err(invalid(format!("There is no link '{name}'.")));
     };
     if image.links.all().count() >= LINKS_MAX {
@@ -131,6 +137,7 @@ fn create(
     let exclusions = change_exclusions(image, id, &spec);
     let mut records = vec![LinkV1::new(id, name, spec).into()];
     records.extend(exclusions);
+    records.extend(change_consent(image, id, command));
     Ok(records)
 }
 
@@ -144,6 +151,20 @@ fn change_exclusions(image: &MetadataImage, link_id: Uuid, spec: &LinkSpec) -> O
     let old = image.links.exclusions(link_id);
     let new = old.with(spec);
     (new != old).then(|| new.into())
+}
+
+/// Below the level that stores it, a promotion of weaker mirrors never completes. A forced one then ends in a failover.
+fn change_consent(image: &MetadataImage, link_id: Uuid, command: &LinkCommand) -> Option<Record> {
+    let old = image.links.consent(link_id);
+    let mut new = old;
+    match command.action {
+        LinkAction::Create(_) | LinkAction::Alter(_) => {
+            new.to_weaker_mirrors = command.accepts_weaker
+        }
+        LinkAction::Promote(_) => new.to_weaker_promotion = command.accepts_weaker,
+        _ => {}
+    }
+    (new != old && image.supports(Capability::LinkAcls)).then(|| new.into())
 }
 
 fn accept_skipped(image: &MetadataImage, link: &LinkV1) -> Vec<Vec<Record>> {

@@ -7,11 +7,14 @@ use std::borrow::Cow;
 use rand::Rng;
 
 use super::{
-    ApiError, DecisionContext, creatable, create_partitions::add_partitions, create_topics,
-    is_internal_topic, links::invalid,
+    ApiError, DecisionContext, creatable,
+    create_partitions::add_partitions,
+    create_topics, is_internal_topic, link_acls,
+    links::invalid,
+    min_isr::{MIN_INSYNC_REPLICAS, clear_outdated_elr},
 };
 use crate::{
-    config::{ConfigKey, topic_key, validate_topic_overrides},
+    config::{ConfigKey, OverrideMap, topic_key, validate_topic_overrides},
     controller::{
         image::{MetadataImage, NO_LEADER, ResourceKind},
         records::{
@@ -74,6 +77,8 @@ pub(crate) fn commit(
                 ]
             }),
         LinkChange::Topic(topic) => sync_topic(image, context, rng, link, &topic).ok(),
+        LinkChange::Acls(changes) => link_acls::commit(image, link, &changes),
+        LinkChange::Hold(id, is_held) => link_acls::hold(image, link, id, is_held),
         LinkChange::Promote(id, count) => {
             let topic = image
                 .links
@@ -214,6 +219,9 @@ pub(crate) fn sync_topic(
         return Ok(Vec::new());
     }
     let mut records = update_configs(image, context, source)?;
+    // First, so that no leader commits under a new min ISR while the ELR is still listed.
+    let cleared = clear_outdated_elr(image, &records);
+    records.splice(..0, cleared);
     if source.epochs.len() > mirror.first_epochs.len() {
         let request = CreatePartitionsTopic {
             name: text(&source.name),
@@ -257,10 +265,8 @@ fn create(
         return Err(invalid("The link has stopped."));
     }
     let mut topic = creatable(&context.layers(image), &source.name);
-    let configs = image
-        .topic_configs(&source.name)
-        .iter()
-        .chain(&source.configs);
+    let wanted = wanted_configs(image, context, source);
+    let configs = image.topic_configs(&source.name).iter().chain(&wanted);
     topic.configs.extend(configs.map(|(name, value)| {
         CreatableTopicConfig::default()
             .with_name(text(name))
@@ -276,6 +282,7 @@ fn create(
         records.push(RemoveTopicV1 { topic_id: old.id() }.into());
         let _ = rest.to_mut().replay(&records[0]).expect("the topic exists");
     }
+    topic.replication_factor = replication_factor(image, context, topic.replication_factor, source);
     topic.num_partitions = check_count(&rest, link, source, 0)?;
     let created = create_topics(
         &rest,
@@ -303,6 +310,46 @@ fn create(
     Ok(records)
 }
 
+/// Raises the factor that a topic would get here, -1 for the default, to the source's.
+fn replication_factor(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    own: i16,
+    source: &SourceTopic,
+) -> i16 {
+    let own = match own {
+        -1 => context.settings(image).default_replication_factor,
+        own => own,
+    };
+    // A broker that is shutting down counts. The mirror then waits for it, instead of keeping a replica less for good.
+    let brokers = image.brokers().keys().filter(|id| !image.is_draining(**id));
+    let possible = source.replicas.min(brokers.count());
+    own.max(possible.try_into().unwrap_or(i16::MAX))
+}
+
+/// Returns the source's configs, with its min ISR if the topic would have a lower one here.
+fn wanted_configs(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    source: &SourceTopic,
+) -> OverrideMap {
+    let mut configs = source.configs.clone();
+    if source.min_isr > 1 {
+        let own = image.topic_configs(&source.name).get(MIN_INSYNC_REPLICAS);
+        let default = || {
+            context
+                .layers(image)
+                .topic_default(MIN_INSYNC_REPLICAS)
+                .text
+        };
+        let own = own.cloned().or_else(default);
+        if own.and_then(|it| it.trim().parse().ok()) < Some(source.min_isr) {
+            configs.insert(MIN_INSYNC_REPLICAS.to_owned(), source.min_isr.to_string());
+        }
+    }
+    configs
+}
+
 /// Raises the leader epochs of new partitions, and puts the record that makes them read-only before them.
 fn mark_partitions(records: &mut Vec<Record>, mut mirror: MirrorTopicV1, source: &SourceTopic) {
     for record in records.iter_mut() {
@@ -324,8 +371,8 @@ fn update_configs(
     source: &SourceTopic,
 ) -> Result<Vec<Record>, ApiError> {
     let old = image.topic_configs(&source.name);
-    let changed = source
-        .configs
+    let wanted = wanted_configs(image, context, source);
+    let changed = wanted
         .iter()
         .filter(|(name, value)| old.get(*name) != Some(value));
     let records = Vec::from_iter(changed.map(|(name, value)| ConfigV1 {
@@ -337,7 +384,7 @@ fn update_configs(
     if !records.is_empty() {
         super::alter_configs::check_sizes(&records)?;
         let mut new = old.clone();
-        new.extend(source.configs.clone());
+        new.extend(wanted);
         validate_topic_overrides(&context.layers(image), &new)
             .map_err(|error| invalid(error.message()))?;
     }

@@ -19,6 +19,7 @@ mod describe_configs;
 mod elect_leaders;
 mod election;
 mod election_config;
+pub(crate) mod link_acls;
 pub(crate) mod links;
 mod log_election;
 mod min_isr;

@@ -9,6 +9,7 @@ use crate::{
         features::supported_levels,
         records::{AclV1, ClientQuotaV1, METADATA_VERSION, RateQuotaV1, Record, RegisterBrokerV1},
     },
+    ids::Uuid,
     sorted::SortedMap,
 };
 
@@ -66,7 +67,11 @@ impl QuotaKey<'_> {
 
 impl Acl<'_> {
     pub(crate) fn record(&self, is_present: bool) -> Record {
-        Record::Acl(AclV1 {
+        Record::Acl(self.body(is_present))
+    }
+
+    pub(crate) fn body(&self, is_present: bool) -> AclV1 {
+        AclV1 {
             resource_type: self.resource_type,
             pattern_type: self.pattern_type,
             name: self.name.to_string(),
@@ -75,7 +80,7 @@ impl Acl<'_> {
             operation: self.operation,
             permission_type: self.permission_type,
             is_present,
-        })
+        }
     }
 }
 
@@ -86,20 +91,6 @@ pub(super) struct Access {
 }
 
 impl Access {
-    pub(super) fn replay_acl(&mut self, record: AclV1) -> Change {
-        let acl = Acl {
-            resource_type: record.resource_type,
-            pattern_type: record.pattern_type,
-            name: record.name.into(),
-            principal: record.principal.into(),
-            host: record.host.into(),
-            operation: record.operation,
-            permission_type: record.permission_type,
-        };
-        self.acls.set(acl, record.is_present);
-        Change::None
-    }
-
     /// Stored subnets match as soon as the last broker is upgraded. A DENY should not wait for the finalization.
     pub(super) fn on_brokers<'a>(&mut self, mut brokers: impl Iterator<Item = &'a BrokerImage>) {
         self.acls.set_match_subnets(brokers.all(|broker| {
@@ -132,6 +123,23 @@ impl Access {
 }
 
 impl MetadataImage {
+    /// `owner` is the link that creates the ACL.
+    pub(super) fn replay_acl(&mut self, record: AclV1, owner: Option<Uuid>) -> Change {
+        let acl = Acl {
+            resource_type: record.resource_type,
+            pattern_type: record.pattern_type,
+            name: record.name.into(),
+            principal: record.principal.into(),
+            host: record.host.into(),
+            operation: record.operation,
+            permission_type: record.permission_type,
+        };
+        self.links
+            .set_acl_owner(&acl, owner.filter(|_| record.is_present));
+        self.access.acls.set(acl, record.is_present);
+        Change::None
+    }
+
     pub(super) fn replay_registration(&mut self, record: &RegisterBrokerV1) -> Change {
         self.brokers.register(record);
         self.access.on_brokers(self.brokers.all().values());

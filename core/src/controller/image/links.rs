@@ -4,12 +4,14 @@ use std::borrow::Cow;
 
 use super::{Change, MetadataImage};
 use crate::{
+    acl::Acl,
     controller::records::{
-        LinkCheckpointV1, LinkExclusionsV1, LinkV1, MirrorPartitionV1, MirrorTopicV1, Record,
+        LinkAclV1, LinkCheckpointV1, LinkConsentV1, LinkExclusionsV1, LinkV1, MirrorHoldV1,
+        MirrorPartitionV1, MirrorTopicV1, Record,
     },
     ids::{Epoch, NodeId, Offset, TopicIdPartition, Uuid},
     protocol::private::linking::{LinkSpec, Phase},
-    sorted::SortedMap,
+    sorted::{SortedMap, SortedSet},
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,7 +19,13 @@ pub(crate) struct ClusterLinks {
     links: SortedMap<Uuid, LinkV1>,
     /// By link.
     exclusions: SortedMap<Uuid, LinkExclusionsV1>,
+    /// By link.
+    consents: SortedMap<Uuid, LinkConsentV1>,
+    /// The ACLs that links have created, with the link's id.
+    acl_owners: SortedMap<Acl<'static>, Uuid>,
     topics: SortedMap<Uuid, MirrorTopicV1>,
+    /// The topics with a [`MirrorHoldV1`].
+    held: SortedSet<Uuid>,
     partitions: SortedMap<TopicIdPartition, MirrorPartitionV1>,
     checkpoints: SortedMap<CheckpointKey, LinkCheckpointV1>,
 }
@@ -43,9 +51,12 @@ impl ClusterLinks {
             Record::RemoveLink(link) => {
                 self.links.remove(&link.id);
                 self.exclusions.remove(&link.id);
+                self.consents.remove(&link.id);
+                self.acl_owners.retain(|_, owner| *owner != link.id);
                 self.checkpoints.retain(|key, _| key.link_id != link.id);
             }
             Record::LinkExclusions(new) => _ = self.exclusions.insert(new.link_id, new.clone()),
+            Record::LinkConsent(new) => _ = self.consents.insert(new.link_id, *new),
             Record::LinkCheckpoint(new) => {
                 let key = CheckpointKey {
                     topic_id: new.topic_id,
@@ -55,6 +66,8 @@ impl ClusterLinks {
                 self.checkpoints.insert(key, new.clone());
             }
             Record::MirrorTopic(topic) => _ = self.topics.insert(topic.topic_id, topic.clone()),
+            Record::MirrorHold(hold) if hold.is_held => _ = self.held.insert(hold.topic_id),
+            Record::MirrorHold(hold) => _ = self.held.remove(&hold.topic_id),
             Record::MirrorPartition(partition) => {
                 let key = TopicIdPartition::new(partition.topic_id, partition.partition_id);
                 self.partitions.insert(key, partition.clone());
@@ -62,6 +75,13 @@ impl ClusterLinks {
             _ => unreachable!("the record is about links"),
         }
         Change::None
+    }
+
+    pub(super) fn set_acl_owner(&mut self, acl: &Acl<'static>, owner: Option<Uuid>) {
+        match owner {
+            Some(link_id) => self.acl_owners.insert(acl.clone(), link_id),
+            None => self.acl_owners.remove(acl),
+        };
     }
 
     pub(super) fn forget(&mut self, topic_id: Uuid) {
@@ -73,14 +93,27 @@ impl ClusterLinks {
         {
             self.partitions.remove(&key);
         }
+        self.held.remove(&topic_id);
         self.checkpoints.retain(|key, _| key.topic_id != topic_id);
     }
 
+    /// They must follow the records of all ACLs, each of which would end a link's ownership.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
+        let acls = self.acl_owners.iter().map(|(acl, &link_id)| {
+            let acl = acl.body(true);
+            Record::from(LinkAclV1 { link_id, acl })
+        });
+        let holds = self.held.iter().map(|&topic_id| {
+            let is_held = true;
+            Record::from(MirrorHoldV1 { topic_id, is_held })
+        });
         let links = self.all().cloned().map(Record::from);
         links
             .chain(self.exclusions.values().cloned().map(Record::from))
+            .chain(self.consents.values().copied().map(Record::from))
+            .chain(acls)
             .chain(self.topics.values().cloned().map(Record::from))
+            .chain(holds)
             .chain(self.partitions.values().cloned().map(Record::from))
             .chain(self.checkpoints.values().cloned().map(Record::from))
     }
@@ -91,6 +124,28 @@ impl ClusterLinks {
             ..Default::default()
         };
         self.exclusions.get(&link_id).cloned().unwrap_or_else(none)
+    }
+
+    pub(crate) fn consent(&self, link_id: Uuid) -> LinkConsentV1 {
+        let none = || LinkConsentV1 {
+            link_id,
+            ..Default::default()
+        };
+        self.consents.get(&link_id).copied().unwrap_or_else(none)
+    }
+
+    /// Returns the link that has created an ACL, and may remove it.
+    pub(crate) fn acl_owner<'a>(&'a self, acl: &Acl<'a>) -> Option<Uuid> {
+        let owners: &SortedMap<Acl<'a>, Uuid> = &self.acl_owners;
+        owners.get(acl).copied()
+    }
+
+    pub(crate) fn acls_of(&self, link_id: Uuid) -> impl Iterator<Item = &Acl<'static>> {
+        let owned = self
+            .acl_owners
+            .iter()
+            .filter(move |(_, it)| **it == link_id);
+        owned.map(|(acl, _)| acl)
     }
 
     pub(crate) fn spec(&self, link: &LinkV1) -> LinkSpec {
@@ -166,10 +221,15 @@ impl ClusterLinks {
             .any(|key| self.partition(key).failure.is_some())
     }
 
+    pub(crate) fn is_held(&self, topic_id: Uuid) -> bool {
+        self.held.contains(&topic_id)
+    }
+
     /// Returns whether a partition follows its source while its link runs.
     pub(crate) fn is_following(&self, key: TopicIdPartition) -> bool {
         self.topic(key.topic_id)
             .is_some_and(|it| matches!(it.phase, Phase::Mirroring | Phase::Promoting))
+            && !self.is_held(key.topic_id)
             && self.partition(key).failure.is_none()
     }
 }

@@ -92,7 +92,8 @@ impl MetadataImage {
         }
         match record {
             Record::NoOp(_) => Ok(Change::None),
-            Record::Acl(record) => Ok(self.access.replay_acl(record.clone())),
+            Record::Acl(record) => Ok(self.replay_acl(record.clone(), None)),
+            Record::LinkAcl(it) => Ok(self.replay_acl(it.acl.clone(), Some(it.link_id))),
             Record::ClientQuota(record) => Ok(self.access.replay_quota(None, record.clone())),
             Record::RateQuota(it) => Ok(self.access.replay_quota(it.ip.clone(), it.quota.clone())),
             Record::FeatureLevel(record) => self.replay_feature_level(&record.name, record.level),
@@ -121,6 +122,8 @@ impl MetadataImage {
             Record::Link(_)
             | Record::RemoveLink(_)
             | Record::LinkExclusions(_)
+            | Record::LinkConsent(_)
+            | Record::MirrorHold(_)
             | Record::LinkCheckpoint(_)
             | Record::MirrorTopic(_)
             | Record::MirrorPartition(_) => Ok(self.links.replay(record)),

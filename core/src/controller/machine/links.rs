@@ -38,21 +38,18 @@ impl Controller {
             planted: self.planted,
         };
         let leading = self.leading.as_mut().expect("the caller checked the role");
-        let LinkCommand {
-            name,
-            action,
-            wait_ms,
-        } = request
+        let command: LinkCommand = request
             .payload()
             .filter(|_| request.topics.is_empty())
             .ok_or_else(|| links::invalid("Unknown or malformed link command."))?;
         let image = &leading.speculative;
-        let groups = links::command(image, &context, &mut self.rng, &name, action.clone())?;
-        let link = image.links.all().find(|link| link.name == name);
-        match (link, &action) {
+        let groups = links::command(image, &context, &mut self.rng, &command)?;
+        let link = image.links.all().find(|link| link.name == command.name);
+        match (link, &command.action) {
             (Some(link), LinkAction::Promote(topics)) => {
-                let wait_ms =
-                    wait_ms.filter(|_| !self.planted.has(Planted::PROMOTION_OUTLIVES_DEADLINE));
+                let wait_ms = command
+                    .wait_ms
+                    .filter(|_| !self.planted.has(Planted::PROMOTION_OUTLIVES_DEADLINE));
                 let deadline = now.plus_millis(wait_ms.unwrap_or(u64::MAX).min(WAIT_MS_MAX));
                 self.link_leases
                     .on_promote(link.id, topics.as_deref(), deadline);

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::AclV1;
 use crate::{
     ids::{Epoch, TopicIdPartition, Uuid},
     protocol::private::linking::{CopyState, LinkSpec, OffsetPair, Phase},
@@ -55,6 +56,30 @@ impl LinkExclusionsV1 {
             groups: spec.exclude_groups.as_ref().unwrap_or(&self.groups).clone(),
         }
     }
+}
+
+/// Creates an ACL that belongs to a link, until the link is deleted or an [`AclV1`] names the same ACL.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkAclV1 {
+    pub(crate) link_id: Uuid,
+    pub(crate) acl: AclV1,
+}
+
+/// What the operator has accepted for a link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkConsentV1 {
+    pub(crate) link_id: Uuid,
+    /// The link may create mirrors that are more open than their source. Each creation and change of the link sets it anew.
+    pub(crate) to_weaker_mirrors: bool,
+    /// A promotion may complete although mirrors or groups are weaker than at the source. Each promotion sets it anew.
+    pub(crate) to_weaker_promotion: bool,
+}
+
+/// Whether a mirror gets no more records, because its source restricts access and any client could read them here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorHoldV1 {
+    pub(crate) topic_id: Uuid,
+    pub(crate) is_held: bool,
 }
 
 /// The stored form of a [`Checkpoint`](crate::protocol::private::linking::Checkpoint). Its topic need not have been a mirror.

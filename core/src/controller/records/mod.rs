@@ -22,7 +22,10 @@ pub use self::{
         UnregisterBrokerV1, VoterV1, VotersV1,
     },
     credentials::{RemoveScramCredentialV1, ScramCredentialV1},
-    links::{LinkCheckpointV1, LinkExclusionsV1, LinkV1, MirrorTopicV1, RemoveLinkV1},
+    links::{
+        LinkAclV1, LinkCheckpointV1, LinkConsentV1, LinkExclusionsV1, LinkV1, MirrorHoldV1,
+        MirrorTopicV1, RemoveLinkV1,
+    },
     remote::{RemoteLogV1, RemoteSegmentV1, RemoteSegmentsV1, RemoteTombstoneV1, StoreClaimV1},
     topics::{
         ClearElrV1, LeaderRecoveryV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1,
@@ -41,7 +44,7 @@ pub const METADATA_VERSION: &str = "seedlog.metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.version";
 
 /// The highest level of [`METADATA_VERSION`] that this build understands.
-pub const METADATA_VERSION_MAX: u16 = 8;
+pub const METADATA_VERSION_MAX: u16 = 9;
 
 /// Why a record cannot be encoded or decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -222,6 +225,12 @@ records! {
     LinkExclusions(LinkExclusionsV1) = 42 v 1 level 7,
     /// A partition's records since its cutover are reconciled with the source's up to some offsets.
     LinkCheckpoint(LinkCheckpointV1) = 43 v 1 level 7,
+    /// A cluster link creates an ACL.
+    LinkAcl(LinkAclV1) = 44 v 1 level 9,
+    /// An operator accepts, or no longer accepts, mirrors that are weaker than their source.
+    LinkConsent(LinkConsentV1) = 45 v 1 level 9,
+    /// A mirror that is open to all stops following its source, or follows it again.
+    MirrorHold(MirrorHoldV1) = 46 v 1 level 9,
 }
 
 #[cfg(test)]

@@ -104,7 +104,32 @@ fn link_copy_samples() -> Vec<Record> {
         state: CopyState::Returned,
         pairs: vec![OffsetPair { here: 2, source: 3 }],
     };
-    vec![exclusions.into(), checkpoint.into()]
+    let acl = AclV1 {
+        resource_type: 2,
+        pattern_type: 3,
+        name: "t".into(),
+        principal: "p".into(),
+        host: "*".into(),
+        operation: 4,
+        permission_type: 3,
+        is_present: true,
+    };
+    let consent = LinkConsentV1 {
+        link_id: id,
+        to_weaker_mirrors: true,
+        to_weaker_promotion: false,
+    };
+    vec![
+        exclusions.into(),
+        checkpoint.into(),
+        LinkAclV1 { link_id: id, acl }.into(),
+        consent.into(),
+        MirrorHoldV1 {
+            topic_id,
+            is_held: true,
+        }
+        .into(),
+    ]
 }
 
 fn balancing_samples() -> Vec<Record> {

@@ -27,16 +27,16 @@ const TIMESTAMP_LIMITS: [&str; 2] = [
     topic_keys::MESSAGE_TIMESTAMP_AFTER_MAX_MS.name(),
     topic_keys::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.name(),
 ];
-/// The configs that are not mirrored, although their broker-wide default decides what is acknowledged or kept.
-const COMPARED_DEFAULTS: [&str; 2] = [
-    topic_keys::MIN_INSYNC_REPLICAS.name(),
-    topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name(),
-];
+const MIN_ISR: &str = topic_keys::MIN_INSYNC_REPLICAS.name();
+/// It is not mirrored, although its broker-wide default decides what is kept.
+const UNCLEAN_ELECTION: &str = topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name();
 
 /// Only a preview asks for the configs that are not mirrored.
 pub(super) fn describe_topics(topics: &[String], wants_all: bool) -> DescribeConfigsRequestData {
     let mirrored = topic_keys().iter().filter(|key| key.is_mirrored());
-    let mirrored = mirrored.map(|key| key.name()).chain([TIMESTAMP_DIFFERENCE]);
+    let mirrored = mirrored
+        .map(|key| key.name())
+        .chain([TIMESTAMP_DIFFERENCE, MIN_ISR]);
     let keys = (!wants_all).then(|| Vec::from_iter(mirrored.map(text)));
     let resources = topics.iter().map(|name| DescribeConfigsResource {
         resource_type: ResourceKind::Topic.code(),
@@ -72,9 +72,9 @@ pub(super) fn choose(
             notes.add(NoteKind::Differs, format!(
                 "topic {topic} is tiered at the source, and all of it lands on the disks here unless you set remote.storage.enable=true on the mirror"
             ));
-        } else if config.config_source == ConfigSource::Topic.code() {
+        } else if config.config_source == ConfigSource::Topic.code() && name != MIN_ISR {
             note_left_out(&layers, topic, (name, value), notes);
-        } else if COMPARED_DEFAULTS.contains(&name) {
+        } else if name == UNCLEAN_ELECTION {
             note_default(name, value, layers.topic_default(name).text, notes);
         }
     }
@@ -102,6 +102,13 @@ pub(super) fn choose(
         }
     }
     valid
+}
+
+/// Returns a described topic's `min.insync.replicas`.
+pub(super) fn min_isr(described: &DescribeConfigsResult) -> Option<usize> {
+    let mut configs = described.configs.iter();
+    let config = configs.find(|config| config.name.as_str() == MIN_ISR)?;
+    config.value.as_ref()?.as_str().trim().parse().ok()
 }
 
 pub(super) fn has_configs(image: &MetadataImage, topic: &str, configs: &OverrideMap) -> bool {

@@ -58,6 +58,10 @@ impl KnownGroups {
             has_stored: true,
         }
     }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.names.iter().map(String::as_str)
+    }
 }
 
 #[derive(Debug)]
@@ -121,6 +125,10 @@ impl Groups {
 
     pub(super) fn into_known(self) -> KnownGroups {
         self.known
+    }
+
+    pub(super) const fn known(&self) -> &KnownGroups {
+        &self.known
     }
 
     pub(super) const fn lacks_stored(&self) -> bool {

@@ -8,34 +8,41 @@
 //! | groups | each broker's groups and [coordinators]; once, those whose offsets are stored here | offsets |
 //! | offsets | each group's coordinator, its offsets, and its members if they matter | topics |
 //! | topics | all topics | configs |
-//! | configs | their configs | vacating |
-//! | vacating | our registry to give up an unused `_schemas` | creating; sizes in a preview |
+//! | configs | their configs, and the source's [ACLs](access) | vacating |
+//! | vacating | our registry to give up an unused `_schemas` | securing; sizes in a preview |
+//! | securing | nothing: it waits for the controller to commit the [ACL changes](protection) | creating |
 //! | creating | nothing: it waits for the controller to commit the changes | ends |
 //! | ends | each mirrored partition's end | done |
 //! | sizes, batches | what only a [preview] reports | batches; done |
 //!
 //! A step ends when each of its requests has a response or is lost. A loss never ends the survey: the reading says what it lacks.
 
+mod access;
+mod comparison;
 mod configs;
 mod coordinators;
 mod groups;
 mod local;
 mod members;
 mod preview;
+mod protection;
 mod reading;
 mod topics;
+mod weaknesses;
 
 use std::collections::VecDeque;
 
-pub(super) use self::{
-    groups::KnownGroups,
-    reading::{GroupOffsets, GroupTopics, Reading, SourceEnd},
-};
 use self::{
+    access::{Access, AccessJob, SourceAccess},
     groups::{GroupJob, Groups},
     local::LocalCalls,
     preview::{Inspection, InspectionJob},
+    protection::Protection,
     topics::Topics,
+};
+pub(super) use self::{
+    groups::KnownGroups,
+    reading::{GroupOffsets, GroupTopics, Reading, SourceEnd},
 };
 use super::{Host, requests};
 use crate::{
@@ -45,10 +52,11 @@ use crate::{
     ids::{Epoch, NodeId, TopicIdPartition, TopicPartition, Uuid},
     planted::PlantedSet,
     protocol::{
-        ResponseBody,
+        ApiKey, ResponseBody,
         messages::MetadataRequestData,
         private::linking::{LinkChange, NoteKind, Preview, SyncStamp},
     },
+    registry,
     sorted::SortedMap,
     time::Instant,
 };
@@ -63,9 +71,10 @@ enum Step {
     Connecting,
     Groups,
     Offsets,
-    Topics,
+    Topics { asked: NodeId },
     Configs,
     Vacating,
+    Securing { until: Instant },
     Creating { until: Instant },
     Ends,
     Sizes,
@@ -79,6 +88,7 @@ enum Job {
     Group(GroupJob),
     Topics,
     Configs(Vec<String>),
+    Access(AccessJob),
     Ends(Vec<MirroredPartition>),
     Inspect(InspectionJob),
 }
@@ -118,6 +128,8 @@ pub(super) struct Survey {
     alive: Vec<NodeId>,
     groups: Groups,
     topics: Topics,
+    access: Access,
+    protection: Protection,
     /// Only a preview has one.
     inspection: Option<Inspection>,
     reading: Reading,
@@ -149,6 +161,8 @@ impl Survey {
             alive: Vec::new(),
             groups: Groups::new(known, host.image(), exclusions.link_id),
             topics: Topics::default(),
+            access: Access::default(),
+            protection: Protection::default(),
             inspection: None,
             reading: Reading::begin(host.image(), exclusions.link_id, stamp, host.now()),
             changes: Vec::new(),
@@ -245,31 +259,21 @@ impl Survey {
             (Step::Offsets, Some(any)) => {
                 self.groups.finish(reading);
                 queue.push(any, Job::Topics);
-                Step::Topics
+                Step::Topics { asked: any }
             }
-            (Step::Topics, Some(any)) => {
+            (Step::Topics { asked }, Some(any)) => {
                 self.topics
                     .queue_config_jobs(any, queue, host.env.io.planted);
+                if !link.phase.is_stopped() {
+                    let mut others = std::iter::once(any).chain(self.alive.iter().copied());
+                    self.access
+                        .queue_jobs(asked, others.find(|it| *it != asked), queue);
+                }
                 Step::Configs
             }
-            (Step::Configs, _) => {
-                if self.topics.decide(host, link, reading) {
-                    self.local.vacate_registry(host, self.inspection.is_some());
-                }
-                Step::Vacating
-            }
-            (Step::Vacating, _) => {
-                if let Some(reason) = self.local.take_registry_refusal() {
-                    self.topics.keep_registry(&reason, reading);
-                }
-                if let Some(inspection) = &mut self.inspection {
-                    inspection.queue_size_jobs(&self.topics, &self.alive, queue, reading);
-                    return Some(Step::Sizes);
-                }
-                self.changes = self.topics.changes();
-                let until = host.now().plus_millis(WAIT_MS);
-                Step::Creating { until }
-            }
+            (Step::Configs, _) => self.decide(host, link),
+            (Step::Vacating, _) => self.after_vacating(host.now()),
+            (Step::Securing { until }, _) => self.after_securing(host, until)?,
             (Step::Creating { until }, _) => {
                 let is_synced = self.topics.is_synced(host.image());
                 if !is_synced && host.now() < until {
@@ -290,6 +294,71 @@ impl Survey {
             }
             (Step::Ends | Step::Batches, _) => Step::Done,
         })
+    }
+
+    fn decide(&mut self, host: &mut Host<'_, '_>, link: &LinkV1) -> Step {
+        let (topics, reading) = (&mut self.topics, &mut self.reading);
+        topics.decide(host, link, reading);
+        if link.phase.is_stopped() {
+            return Step::Vacating;
+        }
+
+        let access = std::mem::take(&mut self.access).finish(topics.is_restricted(), reading);
+        if matches!(access, SourceAccess::Unknown) {
+            topics.postpone_creations(reading);
+        }
+        let scope = (&*topics, self.groups.known());
+        let (protection, open) = Protection::plan(host, link, &access, scope, reading);
+        self.protection = protection;
+        reading.weaknesses.note(&mut reading.notes);
+
+        // A preview shows what the link would mirror with the operator's consent.
+        let is_preview = self.inspection.is_some();
+        if !is_preview && !host.image().links.consent(link.id).to_weaker_mirrors {
+            let reason = format!(
+                "It would be more open than at the source, which `seedlog link alter {} --force` accepts.",
+                link.name
+            );
+            for name in open {
+                if topics.withdraw(&name, &reason, reading) {
+                    self.protection.forget(&name);
+                }
+            }
+        }
+        if topics.replaces_registry() {
+            self.local.vacate_registry(host, is_preview);
+        }
+        Step::Vacating
+    }
+
+    fn after_vacating(&mut self, now: Instant) -> Step {
+        let reading = &mut self.reading;
+        if let Some(reason) = self.local.take_registry_refusal() {
+            self.topics.withdraw(registry::TOPIC, &reason, reading);
+            self.protection.forget(registry::TOPIC);
+        }
+        if let Some(inspection) = &mut self.inspection {
+            inspection.queue_size_jobs(&self.topics, &self.alive, &mut self.queue, reading);
+            return Step::Sizes;
+        }
+        self.changes = self.protection.changes();
+        let until = now.plus_millis(WAIT_MS);
+        Step::Securing { until }
+    }
+
+    /// Returns `None` while the ACLs may yet be committed.
+    fn after_securing(&mut self, host: &Host<'_, '_>, until: Instant) -> Option<Step> {
+        if !self.protection.is_committed(host.image()) {
+            if host.now() < until {
+                return None;
+            }
+            self.topics.postpone_creations(&mut self.reading);
+            let text = "the controller has not committed the changes of the ACLs";
+            self.reading.notes.add(NoteKind::Waiting, text.to_owned());
+        }
+        self.changes = self.topics.changes();
+        let until = host.now().plus_millis(WAIT_MS);
+        Some(Step::Creating { until })
     }
 
     fn connect(
@@ -336,6 +405,13 @@ impl Survey {
                     // The group's topics then stay unknown, which holds a promotion up.
                     Job::Group(job) if job.is_beyond(client, node) => continue,
                     Job::Group(job) => self.groups.send(now, client, node, job),
+                    Job::Access(AccessJob::Acls)
+                        if !client.supports(node, ApiKey::DescribeAcls) =>
+                    {
+                        self.access.on_unsupported();
+                        continue;
+                    }
+                    Job::Access(job) => job.send(now, client, node),
                     Job::Inspect(job) => job.send(now, client, node),
                     Job::Topics => client.send(now, node, i16::MAX, |version| {
                         MetadataRequestData::default()
@@ -367,7 +443,7 @@ impl Survey {
     fn on_lost(&mut self, InFlight { node, job }: &InFlight, error: &str) {
         match job {
             Job::Group(_) => self.reading.lacks_groups = true,
-            Job::Topics | Job::Configs(_) => self.reading.lacks_topics = true,
+            Job::Topics | Job::Configs(_) | Job::Access(_) => self.reading.lacks_topics = true,
             // The syncer notices each missing end.
             Job::Ends(_) => {}
             Job::Inspect(job) => return job.on_lost(&mut self.reading.notes),
@@ -401,6 +477,9 @@ impl Survey {
                     .on_metadata(host.image(), link, &self.exclusions, response, reading)?
             }
             Job::Configs(_) => self.topics.on_configs(host, response, reading)?,
+            Job::Access(job) => self
+                .access
+                .on_response((*node, job), response, &mut self.queue)?,
             Job::Inspect(job) => {
                 let inspection = self.inspection.as_mut()?;
                 inspection.on_response(host, job, response, &mut reading.notes)?;

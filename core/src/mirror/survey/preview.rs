@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Job, Queue, Reading, configs::note_default, topics::Topics};
+use super::{Job, Queue, Reading, access::OPEN_WITHOUT_ACL, configs::note_default, topics::Topics};
 use crate::{
     client::source::{SourceClient, SourceResponse},
     config::broker_keys,
@@ -42,7 +42,6 @@ const BROKER_SETTINGS: [&str; 8] = [
     broker_keys::TRANSACTION_MAX_TIMEOUT_MS.name(),
 ];
 
-const OPEN_WITHOUT_ACL: &str = broker_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name();
 const LOCKOUT: &str = "an ACL for the link locks the applications out of each topic or group that had none, and the link needs none there";
 
 #[derive(Debug)]

@@ -1,5 +1,6 @@
 //! What one survey has found at the source.
 
+use super::weaknesses::Weaknesses;
 use crate::{
     controller::{image::MetadataImage, records::MirrorTopicV1},
     ids::{Epoch, Offset, TopicIdPartition, TopicPartition, Uuid},
@@ -78,6 +79,7 @@ pub(in crate::mirror) struct Reading {
     pub(in crate::mirror) lacks_pending_offsets: bool,
     /// A promoting topic differs from the source's in its partitions or configs.
     pub(in crate::mirror) lacks_changes: bool,
+    pub(in crate::mirror) weaknesses: Weaknesses,
     pub(in crate::mirror) notes: Notes,
     /// As they were when the reading began; without those that have the default.
     gaps: SortedMap<TopicIdPartition, Gaps>,

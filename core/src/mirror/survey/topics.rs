@@ -1,6 +1,6 @@
 //! Compares a source's topics with their mirrors.
 
-use super::{Job, MirroredPartition, Queue, Reading, configs};
+use super::{Job, MirroredPartition, Queue, Reading, comparison::Visibility, configs};
 use crate::{
     capacity::Capacity,
     client::source::SourceResponse,
@@ -29,6 +29,8 @@ use crate::{
 const TOPICS_MAX: usize = 50_000;
 /// The bit of the Read operation. A source that does not report operations sends a negative number.
 const READ: i32 = 1 << 3;
+/// The bits of Write, Delete and Alter, which a super user has on every topic.
+const CHANGE: i32 = 1 << 4 | 1 << 6 | 1 << 7;
 /// A copy may well take longer than this.
 const SHORT_RETENTION_MS: i64 = 3_600_000;
 
@@ -38,21 +40,24 @@ pub(super) struct Found {
     /// Its configs are empty until the source has described them.
     topic: SourceTopic,
     leaders: Vec<NodeId>,
-    replicas: usize,
     /// The right that the link lacks.
     denied: Option<&'static str>,
     /// Set if its mirror needs a change that the controller will accept.
     proposal: Option<Proposed>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Proposed {
-    /// That of the partitions that the change creates.
-    replication_factor: Option<usize>,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Proposed {
+    Creation,
+    Update,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Topics(SortedMap<String, Found>);
+pub(super) struct Topics {
+    found: SortedMap<String, Found>,
+    /// The link's user lacks a right on some topic.
+    is_restricted: bool,
+}
 
 impl Topics {
     pub(super) fn on_metadata(
@@ -74,6 +79,8 @@ impl Topics {
             let text = "some groups have no coordinator at the source".to_owned();
             reading.notes.add(NoteKind::Waiting, text);
         }
+        let mut operations = topics.iter().map(|topic| topic.topic_authorized_operations);
+        self.is_restricted = operations.any(|bits| bits > 0 && bits & CHANGE != CHANGE);
         topics.retain(is_eligible);
         // A mirror stays, whatever the patterns say of it later.
         let mirrors = image.links.topics_of(link.id);
@@ -107,14 +114,14 @@ impl Topics {
             let mirror = mirror_of(image, link, name_of(&topic));
             let is_selected = mirror.is_some() || selected.contains(name_of(&topic));
             if is_selected && let Some(found) = Found::new(topic, mirror, reading) {
-                self.0.insert(found.topic.name.clone(), found);
+                self.found.insert(found.topic.name.clone(), found);
             }
         }
         Some(())
     }
 
     pub(super) fn queue_config_jobs(&self, node: NodeId, queue: &mut Queue, planted: PlantedSet) {
-        let names = Vec::from_iter(self.0.keys().cloned());
+        let names = Vec::from_iter(self.found.keys().cloned());
         let per_request = Capacity::SurveyTopics.fit(planted, names.len()).max(1);
         for chunk in names.chunks(per_request) {
             queue.push(node, Job::Configs(chunk.to_vec()));
@@ -128,9 +135,13 @@ impl Topics {
         reading: &mut Reading,
     ) -> Option<()> {
         for result in response.decode::<DescribeConfigsRequestData>()?.results {
-            let found = self.0.get_mut(result.resource_name.as_str())?;
+            let found = self.found.get_mut(result.resource_name.as_str())?;
             if result.error_code == 0 {
                 found.topic.configs = configs::choose(host, &result, &mut reading.notes);
+                // As in Kafka, the replication factor caps it.
+                found.topic.min_isr = configs::min_isr(&result)
+                    .unwrap_or(1)
+                    .min(found.topic.replicas);
             } else if result.error_code == ErrorCode::TopicAuthorizationFailed.code() {
                 found.denied = Some("DescribeConfigs");
             }
@@ -139,22 +150,14 @@ impl Topics {
     }
 
     /// Finds the changes that the controller will accept, and notes why it would reject the others.
-    ///
-    /// Returns whether one of them replaces the registry's topic here, which the registry must allow first.
-    pub(super) fn decide(
-        &mut self,
-        host: &mut Host<'_, '_>,
-        link: &LinkV1,
-        reading: &mut Reading,
-    ) -> bool {
+    pub(super) fn decide(&mut self, host: &mut Host<'_, '_>, link: &LinkV1, reading: &mut Reading) {
         let (cluster, image) = (host.env.cluster(), host.image());
         let context = DecisionContext {
             node_id: cluster.node_id(),
             fixed: cluster.layers().fixed(),
             planted: host.env.io.planted,
         };
-        let mut replaces_registry = false;
-        for (name, found) in &mut self.0 {
+        for (name, found) in &mut self.found {
             let mirror = mirror_of(image, link, name);
             if mirror.is_some_and(|mirror| reading.excluded.contains(&mirror.topic_id)) {
                 continue;
@@ -182,31 +185,75 @@ impl Topics {
                     error.message.unwrap_or_default()
                 })
             };
-            match result.as_deref() {
-                Ok([]) => {}
-                Ok([.., last]) => {
-                    let replication_factor = match last {
-                        Record::Partition(partition) => Some(partition.replicas.len()),
-                        _ => None,
-                    };
-                    found.proposal = Some(Proposed { replication_factor });
-                    replaces_registry |= found.topic.replaces.is_some();
-                }
-                Err(reason) => found.on_rejected(mirror, reason, reading),
+            match result {
+                Ok(records) => found.on_accepted(image, mirror, &records, reading),
+                Err(reason) => found.on_rejected(mirror, &reason, reading),
             }
         }
-        replaces_registry
     }
 
-    /// Withdraws the change that would replace the registry's topic.
-    pub(super) fn keep_registry(&mut self, reason: &str, reading: &mut Reading) {
-        let found = self.0.get_mut(registry::TOPIC).expect("it was proposed");
+    /// Withdraws the creation of a mirror. Returns whether there was one.
+    pub(super) fn withdraw(&mut self, name: &str, reason: &str, reading: &mut Reading) -> bool {
+        let found = self.found.get_mut(name);
+        let Some(found) = found.filter(|it| it.proposal == Some(Proposed::Creation)) else {
+            return false;
+        };
         found.proposal = None;
         found.on_rejected(None, reason, reading);
+        true
+    }
+
+    /// Leaves all creations to a later survey.
+    pub(super) fn postpone_creations(&mut self, reading: &mut Reading) {
+        reading.lacks_topics = true;
+        for found in self.found.values_mut() {
+            found.proposal.take_if(|it| *it == Proposed::Creation);
+        }
+    }
+
+    /// Returns whether a change replaces the registry's topic here, which the registry must allow first.
+    pub(super) fn replaces_registry(&self) -> bool {
+        let found = self.found.get(registry::TOPIC);
+        found.is_some_and(|it| it.proposal.is_some() && it.topic.replaces.is_some())
+    }
+
+    pub(super) const fn is_restricted(&self) -> bool {
+        self.is_restricted
+    }
+
+    /// Returns the mirrors whose ACLs follow the source, and those about to be created.
+    pub(super) fn followed(
+        &self,
+        image: &MetadataImage,
+        link: &LinkV1,
+    ) -> SortedMap<String, Visibility> {
+        let mut followed = SortedMap::new();
+        for mirror in image.links.topics_of(link.id) {
+            let topic = image.topic_by_id(mirror.topic_id);
+            let Some(name) = topic
+                .filter(|_| !mirror.phase.is_stopped())
+                .map(|it| it.name())
+            else {
+                continue;
+            };
+            let visibility = match self.found.get(name.as_str()) {
+                None => Visibility::Unseen,
+                Some(found) if found.topic.id == mirror.source_id => Visibility::Seen,
+                // The ACLs of another topic must not open these records.
+                Some(_) => continue,
+            };
+            followed.insert(name.to_string(), visibility);
+        }
+
+        let new = self
+            .proposed()
+            .filter(|it| it.proposal == Some(Proposed::Creation));
+        followed.extend(new.map(|found| (found.name().to_owned(), Visibility::Seen)));
+        followed
     }
 
     pub(super) fn proposed(&self) -> impl Iterator<Item = &Found> {
-        self.0.values().filter(|found| found.proposal.is_some())
+        self.found.values().filter(|found| found.proposal.is_some())
     }
 
     pub(super) fn changes(&self) -> Vec<LinkChange> {
@@ -228,7 +275,7 @@ impl Topics {
 
     pub(super) fn queue_end_jobs(&self, image: &MetadataImage, link: &LinkV1, queue: &mut Queue) {
         let mut by_leader: SortedMap<NodeId, Vec<MirroredPartition>> = SortedMap::new();
-        for (name, found) in &self.0 {
+        for (name, found) in &self.found {
             // The ends of a recreated topic say nothing about its mirror.
             let mirror = mirror_of(image, link, name);
             let mirror = mirror.filter(|mirror| mirror.source_id == found.topic.id);
@@ -287,6 +334,10 @@ impl Found {
             mirror.source_id == Uuid::ZERO && mirror.phase != Phase::Resyncing
         });
         let operations = topic.topic_authorized_operations;
+        // A partition that moves lists its old and its new replicas, but the new ones join the ISR only at the end.
+        let listed = partitions.iter().map(|row| row.replica_nodes.len()).min();
+        let in_sync = partitions.iter().map(|row| row.isr_nodes.len()).max();
+        let replicas = listed.max(in_sync).unwrap_or(1);
         Some(Self {
             topic: SourceTopic {
                 name,
@@ -301,9 +352,10 @@ impl Found {
                     .collect(),
                 configs: OverrideMap::new(),
                 replaces: None,
+                replicas,
+                min_isr: 0,
             },
             leaders: partitions.iter().map(|row| NodeId(row.leader_id)).collect(),
-            replicas: partitions[0].replica_nodes.len(),
             denied: (operations > 0 && operations & READ == 0).then_some("Read"),
             proposal: None,
         })
@@ -321,15 +373,6 @@ impl Found {
     /// Notes the risks of a new mirror.
     pub(super) fn warn(&self, reading: &mut Reading) {
         let SourceTopic { name, configs, .. } = &self.topic;
-        let factor = self
-            .proposal
-            .and_then(|proposal| proposal.replication_factor);
-        if let Some(ours) = factor.filter(|ours| *ours < self.replicas) {
-            reading.notes.add(NoteKind::Differs, format!(
-                "topic {name}: the replication factor is {ours} here, and {} at the source; raise default.replication.factor first",
-                self.replicas
-            ));
-        }
         let policy = configs.get(topic_keys::CLEANUP_POLICY.name());
         let tombstone_ms = configs.get(topic_keys::DELETE_RETENTION_MS.name());
         if policy.is_some_and(|policy| policy.contains("compact"))
@@ -362,6 +405,44 @@ impl Found {
             "topic {name} has other partitions at the source than at the cutover: {remedy}"
         );
         reading.notes.add(NoteKind::LateWrites, text);
+    }
+
+    /// Takes the records that the controller would commit.
+    fn on_accepted(
+        &mut self,
+        image: &MetadataImage,
+        mirror: Option<&MirrorTopicV1>,
+        records: &[Record],
+        reading: &mut Reading,
+    ) {
+        let name = &self.topic.name;
+        let is_new = records.iter().any(|it| matches!(it, Record::Topic(_)));
+        let factor = match (records.last(), image.topic(name)) {
+            (Some(Record::Partition(partition)), _) if is_new => Some(partition.replicas.len()),
+            (_, Some(topic)) => topic
+                .partitions()
+                .iter()
+                .map(|it| it.replication_factor())
+                .min(),
+            (_, None) => None,
+        };
+        let theirs = self.topic.replicas;
+        if let Some(ours) = factor.filter(|ours| *ours < theirs) {
+            reading.weaknesses.of_topic(name, format!(
+                "the replication factor is {ours} here, and {theirs} there; once this cluster has {theirs} brokers, run \
+                 `seedlog topic reassign TOPIC --replication-factor {theirs}` for each existing mirror"
+            ));
+        }
+
+        if !records.is_empty() {
+            // The survey does not wait for a higher min ISR, which an earlier release's controller never commits.
+            reading.lacks_changes |= mirror.is_some_and(|it| it.phase == Phase::Promoting);
+            self.proposal = Some(if is_new {
+                Proposed::Creation
+            } else {
+                Proposed::Update
+            });
+        }
     }
 
     fn on_rejected(&self, mirror: Option<&MirrorTopicV1>, reason: &str, reading: &mut Reading) {

@@ -187,9 +187,11 @@ impl Syncer {
         let mut records = 0;
         let fits = |change: &&LinkChange| {
             let had_room = !Capacity::MirrorProposals.is_full(planted, records);
-            if let LinkChange::Topic(topic) = change {
-                records += topic.epochs.len() + topic.configs.len();
-            }
+            records += match change {
+                LinkChange::Topic(topic) => topic.epochs.len() + topic.configs.len(),
+                LinkChange::Acls(acls) => acls.changes.len(),
+                _ => 0,
+            };
             had_room
         };
         let count = self.changes.iter().take_while(fits).count();
@@ -272,8 +274,15 @@ impl Syncer {
             .on_reading(host, link, &reading, &self.cadences)
         {
             // The cutover that an earlier reading has allowed may not have been sent yet.
-            self.changes
-                .retain(|change| matches!(change, LinkChange::Pin(_) | LinkChange::Topic(_)));
+            self.changes.retain(|change| {
+                matches!(
+                    change,
+                    LinkChange::Pin(_)
+                        | LinkChange::Topic(_)
+                        | LinkChange::Acls(_)
+                        | LinkChange::Hold(..)
+                )
+            });
             self.changes.extend(changes);
             interval_ms = interval_ms.min(HURRIED_MS);
         }

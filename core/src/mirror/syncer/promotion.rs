@@ -6,7 +6,8 @@
 //! | still | differs from the last in an end or an offset; or is incomplete | still, from now on; unknown |
 //! | still for 5 s | finds that the mirrors end where the source does, and each group has the source's offsets here | drained |
 //!
-//! The cutover is proposed once the source is drained, and no group has been found running there for 5 s.
+//! The cutover is proposed once the source is drained, and no group has been found running there for 5 s. Unless the
+//! operator has consented, none of its topics may have been weaker than at the source in that time either.
 //!
 //! The controller ends it at its deadline, in any state. A source cannot be locked, so the 5 s stand in for that: they outlast
 //! the gaps of a producer under load, and of a group that restarts.
@@ -72,7 +73,7 @@ enum Gate {
 #[derive(Debug, Default)]
 pub(super) struct Promotion {
     standstill: Option<Standstill>,
-    /// The end of the last reading that found a group in the way.
+    /// The end of the last reading that found a group or a weakness in the way.
     blocked_at: Option<Instant>,
     /// The groups in the way, and what has changed last.
     groups: Notes,
@@ -99,7 +100,13 @@ impl Promotion {
             return None;
         }
         self.groups = obstacles::groups_in_the_way(host, link, reading, cadences, &topics);
-        if !self.groups.is_empty() {
+        // The survey's own notes name the weaknesses.
+        let is_weaker = !image.links.consent(link.id).to_weaker_promotion
+            && (topics
+                .iter()
+                .filter_map(|it| image.topic_by_id(it.topic_id)))
+            .any(|topic| reading.weaknesses.concern(topic.name().as_str()));
+        if is_weaker || !self.groups.is_empty() {
             self.blocked_at = Some(host.now());
         }
         let Some(state) = SourceState::of(image, reading, &topics) else {

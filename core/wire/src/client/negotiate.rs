@@ -12,7 +12,8 @@ use crate::{
     time::Instant,
 };
 
-pub(super) fn request() -> ApiVersionsRequestData {
+/// Returns an ApiVersions request that names this software.
+pub fn request() -> ApiVersionsRequestData {
     ApiVersionsRequestData {
         client_software_name: KafkaString::from_static("seedlog"),
         client_software_version: KafkaString::from_static(env!("CARGO_PKG_VERSION")),

@@ -2,10 +2,13 @@
 
 use bytes::Bytes;
 
-pub use super::group_requests::{coordinator, fetch_offsets};
 use super::{
     ClientConfig, ClientInput, ClientOutput, Cluster,
     network::{Loss, Network, Peer},
+};
+pub use super::{
+    group_requests::{coordinator, fetch_offsets},
+    negotiate::request as api_versions,
 };
 use crate::{
     id_ranges::{SOURCE_CLIENT_BITS, SOURCE_CONNECTIONS},

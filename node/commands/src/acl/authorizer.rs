@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use seedlog_core::{
-    SUBNETS_LEVEL,
+    KAFKA_SUBNETS, SUBNETS_LEVEL,
     client::BrokerFeatures,
     controller::records::METADATA_VERSION,
     protocol::messages::{DescribeConfigsRequestData, DescribeConfigsResource},
@@ -17,8 +17,6 @@ use crate::{
 
 pub(super) const OPEN_WITHOUT_ACL: &str = "allow.everyone.if.no.acl.found";
 const SUPER_USERS: &str = "super.users";
-/// Kafka's feature and its level 4.4-IV1, from which a host may be a subnet.
-const KAFKA_SUBNETS: (&str, i16) = ("metadata.version", 32);
 const BROKER_RESOURCE: i8 = 4;
 
 pub(super) struct Authorizer {

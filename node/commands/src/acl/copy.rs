@@ -9,7 +9,7 @@ use seedlog_core::{
 };
 
 use super::{
-    CLUSTER, DENY, TRANSACTIONAL_ID,
+    CLUSTER, DENY, PREFIXED, TRANSACTIONAL_ID,
     authorizer::{Authorizer, OPEN_WITHOUT_ACL},
     describe, find,
 };
@@ -136,8 +136,12 @@ impl SourceAcls {
     fn warn(&self, existing: &[AclCreation]) {
         // The copy removes nothing, so a right that the source has revoked since an earlier copy stays.
         let at_source = BTreeSet::from_iter(self.acls.iter().map(identity));
+        let patterns = Vec::from_iter(self.acls.iter().filter(|acl| prefix(acl).is_some()));
         for acl in existing {
-            if acl.permission_type != DENY && !at_source.contains(&identity(acl)) {
+            if acl.permission_type != DENY
+                && !at_source.contains(&identity(acl))
+                && !patterns.iter().any(|pattern| is_narrowed(acl, pattern))
+            {
                 print_error(format_args!(
                     "warning: only this cluster has `{}`; remove it if the source has revoked it",
                     describe(acl)
@@ -219,6 +223,23 @@ fn identity(acl: &AclCreation) -> ([i8; 4], [String; 3]) {
         ],
         [&acl.resource_name, &acl.principal, &acl.host].map(ToString::to_string),
     )
+}
+
+/// Returns how the names of an ACL's resources begin, unless it is for one resource.
+fn prefix(acl: &AclCreation) -> Option<&str> {
+    let name = acl.resource_name.as_str();
+    match acl.resource_pattern_type {
+        PREFIXED => Some(name),
+        _ => (name == "*").then_some(""),
+    }
+}
+
+/// Returns whether an ACL is what a link makes of a pattern, for one of its mirrors or groups.
+fn is_narrowed(acl: &AclCreation, pattern: &AclCreation) -> bool {
+    let codes = |it: &AclCreation| [it.resource_type, it.operation, it.permission_type];
+    codes(acl) == codes(pattern)
+        && (&acl.principal, &acl.host) == (&pattern.principal, &pattern.host)
+        && prefix(pattern).is_some_and(|it| acl.resource_name.as_str().starts_with(it))
 }
 
 fn has_subnet(acl: &AclCreation) -> bool {

@@ -23,8 +23,10 @@ pub(super) async fn run(
         groups: ".*".to_owned(),
         ..LinkSpec::default()
     });
-    let mut session = LinkSession::of(link)?;
+    let mut session = LinkSession::of(link)?.accepting_weaker(settings.force);
     let preview = preview(&mut session, &spec).await?;
+    let is_weaker = (preview.notes.iter()).any(|note| note.kind == NoteKind::Weaker);
+    let is_refused = is_weaker && !settings.force;
     let counts = format!(
         "{} topic(s) and the offsets of {} group(s)",
         preview.topics.len(),
@@ -35,10 +37,8 @@ pub(super) async fn run(
         print(format_args!(
             "The link would mirror {counts}. It sees only those that it may describe."
         ))?;
-        print(
-            "ACLs, users, quotas, share groups and transactional ids do not carry over. `seedlog link copy-acls` copies the ACLs.",
-        )?;
-    } else {
+        print("Users, quotas, share groups and transactional ids do not carry over.")?;
+    } else if !is_refused {
         session.command(LinkAction::Create(spec)).await?;
         let status = session
             .wait(SURVEY_TIMEOUT, |status| {
@@ -51,7 +51,14 @@ pub(super) async fn run(
             link.name
         ))?;
     }
-    print_notes(&preview.notes)
+    print_notes(&preview.notes)?;
+    match is_refused {
+        true => Err(failure(
+            "no link is created, because what is named above would be weaker here than at the source. Resolve that, leave it out \
+             with --exclude-topics or --exclude-groups, or accept it with --force",
+        )),
+        false => Ok(()),
+    }
 }
 
 async fn preview(session: &mut LinkSession<'_>, spec: &LinkSpec) -> Result<Preview, CommandError> {

@@ -36,12 +36,30 @@ enum Ending {
     Refused(&'static str),
 }
 
+/// What the operator accepts in a promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Leniency {
+    Nothing,
+    WeakerMirrors,
+    Everything,
+}
+
+impl Leniency {
+    pub(super) const fn of(is_forced: bool, accepts_weaker: bool) -> Self {
+        match (is_forced, accepts_weaker) {
+            (true, _) => Self::Everything,
+            (false, true) => Self::WeakerMirrors,
+            (false, false) => Self::Nothing,
+        }
+    }
+}
+
 /// A promotion that the cluster has begun.
 struct Promotion<'args> {
     selection: &'args Selection,
     began: Instant,
     wait: Duration,
-    is_forced: bool,
+    leniency: Leniency,
     /// The last status that showed it, since the findings end with it.
     status: LinkStatus,
     /// The last findings that held it up. The wait goes on for 5 s after they end.
@@ -51,32 +69,23 @@ struct Promotion<'args> {
 pub(super) async fn promote(
     selection: &Selection,
     wait: Duration,
-    is_forced: bool,
+    leniency: Leniency,
 ) -> Result<(), CommandError> {
-    let mut session = LinkSession::of(&selection.link)?;
+    let mut session =
+        LinkSession::of(&selection.link)?.accepting_weaker(leniency != Leniency::Nothing);
     let status = session
         .wait(RECORD_TIMEOUT, |link| {
             link.is_paused || link.sync.is_some_and(|sync| sync.has_surveyed)
         })
         .await?;
     let ids = selection.ids(&status)?;
-    if !is_forced {
-        require_all_mirrored(selection, &status)?;
-        if selection
-            .of(&status)
-            .all(|partition| partition.phase == Phase::FailedOver)
-        {
-            return Err(failure(
-                "these topics were failed over, so they are writable already and may lack records",
-            ));
-        }
-    }
+    require_promotable(selection, &status, leniency)?;
     let mut interrupts = signal(SignalKind::interrupt())?;
     let mut promotion = Promotion {
         selection,
         began: Instant::now(),
         wait,
-        is_forced,
+        leniency,
         status,
         obstacles: Vec::new(),
     };
@@ -91,7 +100,7 @@ pub(super) async fn promote(
     // The response to an interrupted request would be taken for the next one's.
     let mut session = session.renewed()?;
     match ending {
-        Ending::Promoted => {}
+        Ending::Promoted => print_consequences(&promotion.status, |kind| kind == NoteKind::Weaker)?,
         Ending::CaughtUp => {
             print("Going on despite what follows, because of --force.")?;
             print_consequences(&promotion.status, |kind| kind != NoteKind::Differs)?;
@@ -164,16 +173,20 @@ impl Promotion<'_> {
                 .notes
                 .iter()
                 .any(|note| note.kind == NoteKind::Conflict);
+        let is_forced = self.leniency == Leniency::Everything;
+        let is_weaker = self.leniency == Leniency::Nothing && weakness(link).is_some();
         let is_due = is_overdue || is_active && elapsed >= FORCE_GRACE;
-        let reason = if self.is_forced && has_caught_up && is_due {
+        let reason = if is_forced && has_caught_up && is_due {
             return Some(Ending::CaughtUp);
-        } else if is_overdue && self.is_forced {
+        } else if is_overdue && is_forced {
             "the mirrors have not caught up, and only `seedlog link failover` goes on without that"
+        } else if is_weaker && (is_overdue || self.selection.topics.is_empty()) {
+            "the mirrors are weaker than their source, which only --accept-weaker allows"
         } else if is_overdue {
             "the source has not stood still for 5 s with everything mirrored"
         } else if !is_active {
             self.interruption()
-        } else if self.is_forced {
+        } else if is_forced {
             return None;
         } else if needs_choice {
             "a group would skip or repeat records"
@@ -258,6 +271,36 @@ fn obstacles(link: &LinkStatus) -> impl Iterator<Item = &Note> {
     (link.notes.iter()).filter(|note| note.kind != NoteKind::Differs)
 }
 
+fn weakness(link: &LinkStatus) -> Option<&Note> {
+    link.notes.iter().find(|it| it.kind == NoteKind::Weaker)
+}
+
+fn require_promotable(
+    selection: &Selection,
+    link: &LinkStatus,
+    leniency: Leniency,
+) -> Result<(), CommandError> {
+    if leniency == Leniency::Everything {
+        return Ok(());
+    }
+    // With --topic, the weakness may be that of other topics, which the brokers know.
+    if let Some(note) =
+        weakness(link).filter(|_| leniency == Leniency::Nothing && selection.topics.is_empty())
+    {
+        return Err(failure(format_args!(
+            "{}. Fix that, or accept it with --accept-weaker, or with --force, which overrides every check.",
+            note.text
+        )));
+    }
+    require_all_mirrored(selection, link)?;
+    if (selection.of(link)).all(|partition| partition.phase == Phase::FailedOver) {
+        return Err(failure(
+            "these topics were failed over, so they are writable already and may lack records",
+        ));
+    }
+    Ok(())
+}
+
 fn require_all_mirrored(selection: &Selection, link: &LinkStatus) -> Result<(), CommandError> {
     match link
         .notes
@@ -289,7 +332,10 @@ pub(super) async fn fail_over(selection: &Selection) -> Result<(), CommandError>
         offsets_age(&before)
     ))?;
     print_consequences(&before, |kind| {
-        matches!(kind, NoteKind::Conflict | NoteKind::Stale)
+        matches!(
+            kind,
+            NoteKind::Weaker | NoteKind::Conflict | NoteKind::Stale
+        )
     })
 }
 

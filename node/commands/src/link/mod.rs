@@ -18,7 +18,7 @@ use seedlog_core::protocol::private::linking::{
     LinkAction, LinkSpec, MirrorState, MirrorStatus, Note, NoteKind,
 };
 
-use self::{session::LinkSession, source::SourceArgs};
+use self::{cutover::Leniency, session::LinkSession, source::SourceArgs};
 use super::{
     acl,
     bootstrap::{Bootstrap, CommandError},
@@ -31,7 +31,7 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Subcommand)]
 pub enum LinkCommand {
-    /// Start to mirror topics, their configs and group offsets from another cluster
+    /// Start to mirror topics, their configs, ACLs and group offsets from another cluster
     #[command(
         after_help = "Example: seedlog link create old --source kafka.example.com:9092 --topics 'orders|payments-.*' --dry-run"
     )]
@@ -44,7 +44,7 @@ pub enum LinkCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Add the source's ACLs to this cluster; it needs no link
+    /// Add all of the source's ACLs to this cluster once, also those that no link follows
     CopyAcls {
         /// The source's plaintext brokers
         #[arg(
@@ -93,6 +93,9 @@ pub enum LinkCommand {
         /// The cluster cancels the promotion after this time, even if this command is killed
         #[arg(long, value_name = "SECONDS", default_value_t = 120)]
         wait: u32,
+        /// Promote even the mirrors that are more open than at the source, or have fewer replicas; all other checks stay
+        #[arg(long)]
+        accept_weaker: bool,
         /// Fail over once the mirrors have caught up, whatever is still in the way; groups may then skip or repeat records
         #[arg(long)]
         force: bool,
@@ -155,6 +158,9 @@ pub struct Settings {
     /// Leave out the groups whose whole name matches; no promotion waits for them. Empty for none
     #[arg(long, value_name = "REGEX")]
     exclude_groups: Option<String>,
+    /// Mirror even the topics that are more open here than at the source, or have fewer replicas. It holds until an `alter` without it
+    #[arg(long)]
+    force: bool,
 }
 
 impl Settings {
@@ -208,8 +214,12 @@ pub async fn run(command: &LinkCommand) -> Result<(), CommandError> {
         LinkCommand::Promote {
             selection,
             wait,
+            accept_weaker,
             force,
-        } => cutover::promote(selection, Duration::from_secs((*wait).into()), *force).await,
+        } => {
+            let wait = Duration::from_secs((*wait).into());
+            cutover::promote(selection, wait, Leniency::of(*force, *accept_weaker)).await
+        }
         LinkCommand::Failover(selection) => cutover::fail_over(selection).await,
         LinkCommand::Resync {
             selection,
@@ -217,13 +227,7 @@ pub async fn run(command: &LinkCommand) -> Result<(), CommandError> {
         } => cutover::resync(selection, *accept_data_loss).await,
         LinkCommand::LateRecords(args) => late::run(args).await,
         LinkCommand::CopyBack(args) => copy_back::run(args).await,
-        LinkCommand::Alter { link, settings } => {
-            let mut session = LinkSession::of(link)?;
-            let spec = settings.over(session.status().await?.spec);
-            session.command(LinkAction::Alter(spec)).await?;
-            settings.check_applied(&session.status().await?.spec)?;
-            confirm(session, link, "Altered").await
-        }
+        LinkCommand::Alter { link, settings } => alter(link, settings).await,
         LinkCommand::Pause(link) => {
             let mut session = LinkSession::of(link)?;
             session.command(LinkAction::Pause).await?;
@@ -249,6 +253,14 @@ pub async fn run(command: &LinkCommand) -> Result<(), CommandError> {
             confirm(session, link, "Deleted").await
         }
     }
+}
+
+async fn alter(link: &Named, settings: &Settings) -> Result<(), CommandError> {
+    let mut session = LinkSession::of(link)?.accepting_weaker(settings.force);
+    let spec = settings.over(session.status().await?.spec);
+    session.command(LinkAction::Alter(spec)).await?;
+    settings.check_applied(&session.status().await?.spec)?;
+    confirm(session, link, "Altered").await
 }
 
 async fn accept_skipped_offsets(session: &mut LinkSession<'_>) -> Result<(), CommandError> {

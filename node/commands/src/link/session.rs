@@ -34,6 +34,8 @@ pub(super) struct LinkSession<'a> {
     name: Option<&'a str>,
     /// The latest metadata that any response has shown.
     metadata_offset: Offset,
+    /// Whether its commands accept mirrors that are weaker than their source.
+    accepts_weaker: bool,
 }
 
 impl<'a> LinkSession<'a> {
@@ -46,11 +48,17 @@ impl<'a> LinkSession<'a> {
             session: ExtendedSession::new(bootstrap)?,
             name,
             metadata_offset: 0,
+            accepts_weaker: false,
         })
     }
 
     pub(super) fn of(link: &'a Named) -> Result<Self, CommandError> {
         Self::new(&link.bootstrap, Some(&link.name))
+    }
+
+    pub(super) const fn accepting_weaker(mut self, accepts_weaker: bool) -> Self {
+        self.accepts_weaker = accepts_weaker;
+        self
     }
 
     /// Returns a session on new connections that has seen the same metadata.
@@ -75,6 +83,7 @@ impl<'a> LinkSession<'a> {
             name: self.name.unwrap_or_default().to_owned(),
             action,
             wait_ms: wait.map(|wait| wait.as_millis().try_into().unwrap_or(u64::MAX)),
+            accepts_weaker: self.accepts_weaker,
         }
         .to_request();
         let response = self

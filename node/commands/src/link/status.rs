@@ -70,7 +70,12 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
     let mut session = LinkSession::of(&args.link)?;
     let mut status = session.status().await?;
     let mut samples = VecDeque::new();
-    while args.watch && !status.is_caught_up() && !["failed", "paused"].contains(&state(&status)) {
+    let is_stuck = |link: &LinkStatus| {
+        ["failed", "paused"].contains(&state(link))
+            || (link.partitions.iter())
+                .any(|it| it.state == MirrorState::Paused && it.phase != Phase::Resyncing)
+    };
+    while args.watch && !status.is_caught_up() && !is_stuck(&status) {
         print(progress(&status, &mut samples))?;
         sleep(WATCH_INTERVAL).await;
         status = session.status().await?;

@@ -49,7 +49,7 @@ pub(crate) fn scenarios() -> &'static [(&'static str, Scenario)] {
 
 /// The levels of the first release, which does not report them itself.
 const FIRST_LEVELS: [i16; 4] = [1, 0, 0, 0];
-const NEW_LEVELS: [i16; 4] = [8, 1, 2, 2];
+const NEW_LEVELS: [i16; 4] = [9, 1, 2, 2];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn levels(address: SocketAddr) -> [i16; 4] {

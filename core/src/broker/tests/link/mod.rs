@@ -1,5 +1,6 @@
 //! Tests a cluster link against a real broker as its source, whose responses a test may change on their way.
 
+mod acls;
 mod commands;
 mod groups;
 mod mirroring;
@@ -17,10 +18,11 @@ use crate::{
     protocol::{
         ClientRequest, DecodeLimits, Listener, RequestBody, decode_request, decode_response,
         messages::{
-            DescribeGroupsRequestData, DescribeShareGroupOffsetsRequestData, FetchRequestData,
-            ListGroupsRequestData, ListOffsetsRequestData, MetadataRequestData,
-            OffsetFetchRequestData, OffsetForLeaderEpochRequestData,
-            StreamsGroupDescribeRequestData, wire::fetch_response::PartitionData,
+            DescribeAclsRequestData, DescribeConfigsRequestData, DescribeGroupsRequestData,
+            DescribeShareGroupOffsetsRequestData, FetchRequestData, ListGroupsRequestData,
+            ListOffsetsRequestData, MetadataRequestData, OffsetFetchRequestData,
+            OffsetForLeaderEpochRequestData, StreamsGroupDescribeRequestData,
+            wire::fetch_response::PartitionData,
         },
         private::{
             Carrier,
@@ -65,6 +67,8 @@ macro_rules! editable {
 }
 
 editable!(
+    DescribeAclsRequestData,
+    DescribeConfigsRequestData,
     DescribeGroupsRequestData,
     DescribeShareGroupOffsetsRequestData,
     FetchRequestData,
@@ -133,6 +137,7 @@ impl Link {
             name: "move".to_owned(),
             action,
             wait_ms: None,
+            accepts_weaker: false,
         };
         (self.mirror.round_trip(0, 0, &command.to_request())).error_code
     }

@@ -127,6 +127,8 @@ fn mirror_grows_only_with_its_source() {
             epochs: vec![Epoch(0); partitions],
             configs: OverrideMap::new(),
             replaces: None,
+            replicas: 1,
+            min_isr: 1,
         };
         let proposal = Proposal::Link(LINK, 0, LinkChange::Topic(source));
         let records = decide(&mirror(Phase::Mirroring), 1, proposal).unwrap();

@@ -1,4 +1,5 @@
 //! After `link copy-acls`, Seedlog allows and denies what Kafka does, for ACLs of every form. Or else it has refused the copy.
+//! A link keeps its mirrors and groups so.
 
 use std::{
     collections::BTreeSet,
@@ -155,7 +156,10 @@ impl Secured {
         }
         assert_eq!(self.admin.read("other -g billing"), "a");
         Writer::new(&self.admin, "other", Some("transfer"));
+        self.log_in()
+    }
 
+    fn log_in(&self) -> Vec<Connection> {
         let [v4, v6] = self.listeners;
         let routes = [("127.0.0.1", v4), ("127.0.1.5", v4), ("::1", v6)];
         let log_in = |user: &str, (from, to): (&str, SocketAddr)| {
@@ -365,6 +369,52 @@ pub(super) fn same_decisions(setting: &Setting) -> String {
         2 * TRIALS,
         outcomes.len()
     )
+}
+
+/// Each user may do here what it may do at the source, after each change there.
+pub(super) fn followed(setting: &Setting) -> String {
+    let [kafka, ours] = ["kafka", "seedlog"].map(|name| Secured::new(setting, name, false));
+    ours.site.configure("seedlog.link.sync.interval.ms=200");
+    let _processes = (kafka.site.start_kafka(&super::jars()), ours.site.start());
+    let mut theirs = kafka.connect();
+    let create = format!("link create old --source {}", kafka.admin.servers());
+
+    let unenforceable = acl([7, 0, 0, 1, 0]).0;
+    assert_eq!(kafka.create(&[unenforceable]), [0]);
+    kafka.await_count(1);
+    ours.admin.fails(&create, "Group:interns");
+    kafka.clear();
+
+    kafka
+        .admin
+        .ok("acl add alice -t shop. --prefixed -g bill --operation read");
+    kafka.await_count(2);
+    ours.admin.ok(&create);
+    ours.admin.ok("link status old --watch --check");
+    let mut here = ours.log_in();
+    let mut outcomes = BTreeSet::new();
+    for (change, count) in [
+        ("list", 2),
+        ("add bob -t '*' -g billing --operation read", 4),
+        (
+            "add bob -t other --operation read --deny --host 127.0.1.0/24",
+            5,
+        ),
+        ("remove alice -t shop. --prefixed --operation read", 4),
+        ("remove bob -g billing --operation read", 3),
+    ] {
+        kafka.admin.ok(&format!("acl {change}"));
+        kafka.await_count(count);
+        let expected = Vec::from_iter(theirs.iter_mut().map(decisions));
+        eventually(&format!("the same decisions after `{change}`"), || {
+            (here.iter_mut().map(decisions).eq(expected.iter().cloned())).then_some(())
+        });
+        outcomes.insert(expected);
+    }
+    assert_eq!(outcomes.len(), 5);
+
+    ours.admin.ok("link promote old");
+    "five states of the source's ACLs decide alike here".to_owned()
 }
 
 /// The dry runs warn of a setting whose value Kafka hides.

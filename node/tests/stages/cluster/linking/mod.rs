@@ -23,9 +23,10 @@ use crate::{
     trio::Trio,
 };
 
-pub(crate) const ALL: [(&str, Scenario); 11] = [
+pub(crate) const ALL: [(&str, Scenario); 12] = [
     ("ACLs of every form", acls::same_decisions),
     ("ACLs at an open source", acls::open_source),
+    ("a link follows the ACLs", acls::followed),
     ("equal batches under kills", mirroring::under_kills),
     ("promotion and copy-back", migration::there_and_back),
     ("failover after a new password", changes::failover),
@@ -141,10 +142,12 @@ impl Secured {
         self.write_file(PASSWORD);
         kafka.ok("acl add link --topic '*' --operation read,describe-configs");
         kafka.ok("acl add link --group '*' --operation describe");
+        kafka.ok("acl add link --cluster --operation describe");
         seedlog(
             setting,
             &format!(
-                "seedlog.link.config.dir={}\n{more}",
+                "seedlog.link.config.dir={}\nsuper.users=User:ANONYMOUS\n\
+                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n{more}",
                 self.files.directory().display()
             ),
         )

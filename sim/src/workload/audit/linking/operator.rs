@@ -223,6 +223,7 @@ async fn send(client: &mut LinkClient, action: LinkAction, wait_ms: Option<u64>)
         name: "move".to_owned(),
         action,
         wait_ms,
+        accepts_weaker: false,
     }
     .to_request();
     succeeded(

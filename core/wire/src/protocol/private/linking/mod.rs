@@ -15,8 +15,8 @@ pub use self::{
     checkpoint::{Checkpoint, CheckpointUpdate, CopyState, OffsetPair},
     notes::{Note, NoteKind, exclusion_command, inclusion_command, shell_word},
     proposals::{
-        Completeness, LinkChange, MirrorPartitionV1, MirrorProposals, Proposal, SourceEpochV1,
-        SourceTopic,
+        AclChange, AclChanges, Completeness, LinkChange, MirrorPartitionV1, MirrorProposals,
+        Proposal, SourceEpochV1, SourceTopic,
     },
     sightings::{Sighting, Sightings},
     status::{
@@ -86,6 +86,9 @@ pub struct LinkCommand {
     /// After this long, the controller cancels a promotion. `None` sets no deadline.
     #[serde(default)]
     pub wait_ms: Option<u64>,
+    /// Whether `Create` and `Alter` allow new mirrors that are more open than their source, and `Promote` a cutover of weaker ones.
+    #[serde(default)]
+    pub accepts_weaker: bool,
 }
 
 json_payload!(LinkCommand);

@@ -9,6 +9,8 @@ pub enum NoteKind {
     Unreachable,
     /// Clients still use a topic at the source after its cutover.
     LateWrites,
+    /// A mirror or a group is more open than at the source, or has fewer replicas.
+    Weaker,
     /// A matching topic is not mirrored.
     NotMirrored,
     /// A group would skip or repeat records, until the operator chooses its offsets.
@@ -45,6 +47,9 @@ struct EncodedNote {
     kind: NoteKind,
     #[serde(default)]
     exact_kind: Option<NoteKind>,
+    /// Release 0.4.0 cannot read that kind in either member. As `NotMirrored`, it fails the check and stops a promotion there too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_weaker: bool,
     text: String,
 }
 
@@ -52,7 +57,12 @@ impl From<Note> for EncodedNote {
     fn from(Note { kind, text }: Note) -> Self {
         let is_later = matches!(kind, NoteKind::Conflict | NoteKind::Stale);
         Self {
-            kind: if is_later { NoteKind::Differs } else { kind },
+            kind: match kind {
+                NoteKind::Weaker => NoteKind::NotMirrored,
+                _ if is_later => NoteKind::Differs,
+                _ => kind,
+            },
+            is_weaker: kind == NoteKind::Weaker,
             exact_kind: is_later.then_some(kind),
             text,
         }
@@ -62,7 +72,10 @@ impl From<Note> for EncodedNote {
 impl From<EncodedNote> for Note {
     fn from(note: EncodedNote) -> Self {
         Self {
-            kind: note.exact_kind.unwrap_or(note.kind),
+            kind: match note.is_weaker {
+                true => NoteKind::Weaker,
+                false => note.exact_kind.unwrap_or(note.kind),
+            },
             text: note.text,
         }
     }

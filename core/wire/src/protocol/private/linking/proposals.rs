@@ -33,6 +33,43 @@ pub enum LinkChange {
     Abandon(Uuid),
     /// All topics are promoted.
     Finish,
+    /// Sent only from feature level 9 on.
+    Acls(AclChanges),
+    /// Whether a mirror gets no more records, because it is open to all. Sent only from feature level 9 on.
+    Hold(Uuid, bool),
+}
+
+/// The ACLs to add to one resource, and those to remove from it. The codes are those of Kafka's ACL APIs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AclChanges {
+    pub resource_type: i8,
+    pub pattern_type: i8,
+    pub name: String,
+    pub changes: Vec<AclChange>,
+}
+
+impl AclChanges {
+    /// Takes a resource type, a pattern type and a name. Returns `None` if nothing changes.
+    pub fn new(
+        (resource_type, pattern_type, name): (i8, i8, &str),
+        changes: Vec<AclChange>,
+    ) -> Option<Self> {
+        (!changes.is_empty()).then(|| Self {
+            resource_type,
+            pattern_type,
+            name: name.to_owned(),
+            changes,
+        })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AclChange {
+    pub principal: String,
+    pub host: String,
+    pub operation: i8,
+    pub permission_type: i8,
+    pub is_present: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +82,12 @@ pub struct SourceTopic {
     /// The id of an unused topic here that the mirror may replace.
     #[serde(default)]
     pub replaces: Option<Uuid>,
+    /// The least replication factor of a new mirror, as far as there are brokers.
+    #[serde(default)]
+    pub replicas: usize,
+    /// The least `min.insync.replicas` of the mirror.
+    #[serde(default)]
+    pub min_isr: usize,
 }
 
 /// What the leaders of a mirror partition pass on to their successors.

@@ -150,7 +150,7 @@ pub struct Cutover {
 pub enum MirrorState {
     /// It follows the source.
     Mirroring,
-    /// Its link is paused, or it waits for a resync.
+    /// Its link is paused, it waits for a resync, or it is open to all although its source is not.
     Paused,
     /// See [`MirrorStatus::failure`].
     Failed,

@@ -28,7 +28,7 @@ pub(super) fn commands(pinned: &mut Pinned) {
             .replace("CHECKPOINT", CHECKPOINT);
         pinned.json::<LinkCommand>(
             TAG,
-            &format!(r#"{{"name":"old","action":{action},"wait_ms":5}}"#),
+            &format!(r#"{{"name":"old","action":{action},"wait_ms":5,"accepts_weaker":true}}"#),
         );
     }
     pinned.json::<LinkQuery>(
@@ -50,7 +50,7 @@ pub(super) fn reports(pinned: &mut Pinned) {
         "links":[{
             "name":"old", "spec":SPEC, "cluster_id":"c", "is_paused":false, "phase":"Mirroring",
             "sync":{"has_surveyed":true, "offsets_age_ms":2, "offsets_version":3, "readings":{"begun":5, "stored":4}},
-            "notes":[{"kind":"Differs", "exact_kind":"Stale", "text":"x"}],
+            "notes":[{"kind":"Differs", "exact_kind":"Stale", "text":"x"}, {"kind":"NotMirrored", "exact_kind":null, "is_weaker":true, "text":"y"}],
             "partitions":[{
                 "topic":"t", "topic_id":UUID, "source_id":UUID, "partition":0, "state":"Failed", "phase":"Promoted",
                 "failure":null, "skipped":null, "cutover":null, "source_end":4,
@@ -74,9 +74,13 @@ pub(super) fn reports(pinned: &mut Pinned) {
 pub(super) fn proposals(pinned: &mut Pinned) {
     let proposals = r#"[
         {"Link":[UUID, 1, {"Pin":"c"}]},
-        {"Link":[UUID, 1, {"Topic":{"name":"t", "id":UUID, "epochs":[2], "configs":{"a":"b"}, "replaces":UUID}}]},
+        {"Link":[UUID, 1, {"Topic":{"name":"t", "id":UUID, "epochs":[2], "configs":{"a":"b"}, "replaces":UUID, "replicas":3, "min_isr":2}}]},
+        {"Link":[UUID, 1, {"Acls":{"resource_type":2, "pattern_type":3, "name":"t", "changes":[
+            {"principal":"User:a", "host":"*", "operation":4, "permission_type":3, "is_present":true}
+        ]}}]},
         {"Link":[UUID, 1, {"Promote":[UUID, 2]}]},
         {"Link":[UUID, 1, {"Abandon":UUID}]},
+        {"Link":[UUID, 1, {"Hold":[UUID, true]}]},
         {"Link":[UUID, 1, "Finish"]},
         {"Partition":[1, {
             "topic_id":UUID, "partition_id":2, "version":3, "epochs":[{"epoch":4, "from":5, "base":6}], "start":7,
