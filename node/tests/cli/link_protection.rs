@@ -167,10 +167,9 @@ fn cluster_without_an_authorizer_gets_a_closed_topic_only_by_force() {
     // No ACL can close the existing mirror, so it gets no more records.
     old.ok("acl add hr -t news --operation read");
     new.await_status("news", "state", "paused");
-    new.await_checks(Some("Copying has stopped"));
     old.produce("news", "secret");
     await_survey(&old, &new, "another");
-    new.fails("link status old --watch --check", "needs attention");
+    new.fails("link status old --watch --check", "Copying has stopped");
     assert_eq!(new.read("news"), "n");
 
     new.ok("link alter old --force");
@@ -229,8 +228,11 @@ fn creation_names_each_reason_why_a_mirror_would_be_more_open() {
 #[test]
 fn subjects_of_a_mirrored_registry_follow_their_acls() {
     let [theirs, ours] = free_ports();
-    let registry =
-        |base: &str, at| Broker::start(&format!("{base}seedlog.schema.registry.listener={at}"));
+    let registry = |base: &str, at| {
+        Broker::start(&format!(
+            "{base}seedlog.schema.registry.listener={at}\nseedlog.schema.registry.security.listener=PLAINTEXT"
+        ))
+    };
     let ((_source, old), (_target, new)) = (registry(OPEN_TO_LINK, theirs), registry(OPEN, ours));
     old.ok(&format!("schema list --schema-registry http://{theirs}"));
     old.ok("acl add hr --subject salaries-value --operation read");

@@ -149,9 +149,8 @@ impl MetadataImage {
             }
             Record::ClearElr(record) => {
                 let cleared = self.topics.clear_elr(record.topic_name.as_deref());
-                Ok(Change::ElrCleared(
-                    cleared.into_iter().map(Into::into).collect(),
-                ))
+                let keys = cleared.into_iter().map(Into::into).collect();
+                Ok(Change::ElrCleared(keys))
             }
         }
     }
