@@ -10,8 +10,8 @@ use seedlog_app_test as test;
 use seedlog_commands::{
     acl, bench,
     bootstrap::{block_on, exit_status},
-    broker_config, cluster, consume, dev, dump, group, import, interrupts, link, output, produce,
-    quota, recover, releases, replay, schema, start, topic, transaction, user, voter,
+    broker_config, cluster, consume, dev, dump, format, group, import, interrupts, link, output,
+    produce, quota, recover, releases, replay, schema, start, topic, transaction, user, voter,
 };
 #[doc(inline)]
 pub use seedlog_commands::{dev::DevArgs, start::StartArgs};
@@ -37,10 +37,17 @@ enum Command {
   seedlog dev
   seedlog dev --brokers 3 --listen 127.0.0.1:0 --data /tmp/three")]
     Dev(DevArgs),
+    /// Prepare a node's log directory for a new cluster
+    ///
+    /// Run this once on each controller, with the settings of `seedlog start`. A node that joins a cluster does not need it. A
+    /// directory that is formatted, or has data, is not changed.
+    #[command(after_help = "Example:
+  seedlog format --config server.properties")]
+    Format(StartArgs),
     /// Run a broker from a Kafka server.properties file or KAFKA_* variables
     ///
-    /// No format step is needed. Unknown properties are logged with the closest known name. Unsupported properties are rejected if
-    /// ignoring them would be unsafe.
+    /// A new cluster needs `seedlog format` first. Unknown properties are logged with the closest known name. Unsupported
+    /// properties are rejected if ignoring them would be unsafe.
     Start(StartArgs),
     /// Run any Kafka application under faults, and judge it
     ///
@@ -180,6 +187,7 @@ pub fn main() -> ExitCode {
 fn execute(command: Command) -> ExitCode {
     match command {
         Command::Dev(args) => dev::run(&args),
+        Command::Format(args) => format::run(&args),
         Command::Start(args) => start::run(&args),
         Command::Test(args) => test::run(&args),
         Command::Cluster(command) => cluster::run(&command),

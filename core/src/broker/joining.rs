@@ -33,6 +33,7 @@ impl Broker {
             meta,
             is_new,
             cluster_data,
+            bootstrap_denial: self.bootstrap_denial.clone(),
             incarnation: self.identity.incarnation,
             seed,
             recovery_point: logs.metadata_recovery_point(),

@@ -7,7 +7,8 @@ use crate::{
     event::Event,
     ids::NodeId,
     logdir::{
-        FlushedOffsetsRewrite, Found, JournalReplay, Replayed, StartError,
+        BootstrapDenial, FlushedOffsetsRewrite, Found, JournalReplay, Replayed, StartError,
+        cluster_id,
         files::{self, MetaProperties},
         names::METADATA_LOG,
     },
@@ -45,6 +46,10 @@ impl Broker {
                 Ok(Some(found)) => {
                     let partition = startup.partition().map(str::to_owned);
                     let backup = startup.backup().cloned();
+                    if let Err(message) = self.check_owner(backup.as_ref().or(found.meta.as_ref()))
+                    {
+                        return self.fail(message);
+                    }
                     if let Some(found) = self.check_identity(found, backup) {
                         self.rewrite_flushed_offsets(found, partition);
                     }
@@ -90,6 +95,21 @@ impl Broker {
         }
     }
 
+    /// Rejects another cluster's directory, before anything is written to it.
+    fn check_owner(&self, meta: Option<&MetaProperties>) -> Result<(), String> {
+        if let Some(stored) = meta.and_then(|it| it.cluster_id.as_deref())
+            && let Some(chosen) = cluster_id::other_chosen(&self.config.properties, stored)
+        {
+            return Err(format!(
+                "the log directory belongs to cluster {}, but this node is configured for cluster {chosen}: mount this node's \
+                 own volume, or correct log.dirs or the id ({} or CLUSTER_ID)",
+                cluster_id::reported(stored),
+                cluster_id::CHOSEN
+            ));
+        }
+        Ok(())
+    }
+
     /// `partition` names one of the partition directories, if there are any.
     fn on_found(&mut self, found: Found, partition: Option<String>) {
         let meta = found.meta.clone();
@@ -103,6 +123,7 @@ impl Broker {
         }
         let may_be_unsynced = partition.is_none() && is_only_identity(&found);
         let set_aside = repairing::set_aside_log(&found).filter(|_| !self.config.is_alone());
+        self.bootstrap_denial = BootstrapDenial::of(&self.fixed, &found);
         self.coordinators.schemas.on_found(&found);
         let logs = self.replicas.logs();
         self.outputs
@@ -130,9 +151,10 @@ impl Broker {
     /// concurrently with the other bootstrap files.
     fn identify(&mut self) {
         // With other voters, the first leader chooses the cluster id and this node reads it from the metadata log.
-        let cluster_id = self.config.is_alone().then(|| {
-            crate::logdir::cluster_id::generate(&self.config.properties, random_id(&mut self.rng))
-        });
+        let cluster_id = self
+            .config
+            .is_alone()
+            .then(|| cluster_id::generate(&self.config.properties, random_id(&mut self.rng)));
         let meta = MetaProperties {
             cluster_id,
             node_id: self.config.node_id,

@@ -70,6 +70,7 @@ pub(super) fn peer_settings(config: &ClusterConfig<'_>) -> PeerSettings {
         ),
         cluster_data: config.cluster_data.clone(),
         was_reset: was_reset(config),
+        bootstrap_denial: config.bootstrap_denial.clone(),
         ..Addresses::new(config.broker).peer_settings(config.broker)
     }
 }

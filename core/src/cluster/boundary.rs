@@ -9,7 +9,7 @@ use crate::{
     controller::{AnyReply, image::Change},
     event::Event,
     ids::{NodeId, Offset, Uuid},
-    logdir::files::MetaProperties,
+    logdir::{BootstrapDenial, files::MetaProperties},
     peer,
     protocol::{ErrorCode, messages::AlterPartitionResponseData},
     raft,
@@ -25,6 +25,7 @@ pub(crate) struct ClusterConfig<'a> {
     pub(crate) is_new: bool,
     /// An entry of the log directory that shows it has been part of a cluster.
     pub(crate) cluster_data: Option<String>,
+    pub(crate) bootstrap_denial: Option<BootstrapDenial>,
     pub(crate) incarnation: Uuid,
     /// Seeds the controller's topic ids and replica placement.
     pub(crate) seed: [u8; 32],

@@ -23,6 +23,7 @@ pub(crate) enum Source {
     Budgets,
     StuckPartitions,
     Import,
+    Authorizer,
 }
 
 #[derive(Debug, Default)]

@@ -27,6 +27,7 @@ pub(crate) mod remote_logs;
 mod replay_check;
 mod request;
 mod requesters;
+mod start_checks;
 mod throttles;
 mod tracked;
 mod voter_probe;
@@ -323,7 +324,12 @@ impl Cluster {
             if self.send_to_controller(now) {
                 continue;
             }
-            self.has_caught_up = self.has_caught_up || self.is_metadata_current();
+            if !self.has_caught_up && self.is_metadata_current() {
+                if let Err(message) = self.on_caught_up() {
+                    return Some(ClusterEvent::Fatal(message));
+                }
+                continue;
+            }
             return self.poll_replica();
         }
     }

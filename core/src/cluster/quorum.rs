@@ -154,7 +154,6 @@ impl Cluster {
                 self.events.push_back(ClusterEvent::Emit(notice));
                 self.controller_requests.wake(now.instant, self.node_id);
                 self.review_agreement(now.instant);
-                self.on_leader_known();
             }
             RaftEvent::SnapshotNeeded { at } => {
                 self.write_snapshot(now, storage, at)?;
@@ -166,7 +165,6 @@ impl Cluster {
             RaftEvent::LeaderChanged { leader, .. } => {
                 if let Some(leader) = leader {
                     self.controller_requests.wake(now.instant, leader);
-                    self.on_leader_known();
                 }
             }
             RaftEvent::Warning { message } => {
@@ -218,10 +216,12 @@ impl Cluster {
         if self.cluster_id.is_none()
             && let Some(cluster_id) = self.controller.committed().cluster_id()
         {
+            self.check_cluster_id(cluster_id)?;
             self.cluster_id = Some(cluster_id.to_owned());
             let bootstrapped = ClusterEvent::Bootstrapped(cluster_id.to_owned());
             self.events.push_back(bootstrapped);
         }
+        self.report_unenforced_acls();
         let own = self.controller.committed().broker(self.node_id);
         let Some(registration) = &mut self.registration else {
             return Ok(());
@@ -229,6 +229,8 @@ impl Cluster {
         for change in registration.observe(own) {
             match change {
                 RegistrationChange::Registered => {
+                    // A broker may replay its registration before it knows that it has caught up.
+                    self.check_authorizer()?;
                     self.events.push_back(ClusterEvent::Registered);
                 }
                 RegistrationChange::Unfenced => {
@@ -255,13 +257,6 @@ impl Cluster {
     pub(super) fn has_heartbeat_in_flight(&self) -> bool {
         self.controller_requests
             .has(|purpose| matches!(purpose, Purpose::Heartbeat))
-    }
-
-    /// A controller-only node is ready as soon as it knows the leader.
-    fn on_leader_known(&mut self) {
-        if self.registration.is_none() {
-            self.events.push_back(ClusterEvent::Unfenced);
-        }
     }
 
     /// Appends records as if the active controller had decided on them.

@@ -89,6 +89,9 @@ impl Cluster {
                     servers.join(", ")
                 );
             }
+            if let Some(denial) = self.raft.bootstrap_denial() {
+                message = format!("{message}; {denial}");
+            }
             self.warn(message);
         }
     }

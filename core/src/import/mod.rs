@@ -47,6 +47,7 @@ use crate::{
     storage::{FilePath, LogDirId},
     time::Timestamp,
 };
+pub use metadata::format_step_settings;
 
 /// The directory in Kafka's log directory that becomes Seedlog's.
 pub const DATA_DIR: &str = "seedlog.imported";

@@ -44,6 +44,19 @@ pub fn reported(stored: &str) -> &str {
         .unwrap_or(stored)
 }
 
+/// Returns whether `chosen` names the cluster with a stored id.
+#[doc(hidden)]
+#[must_use]
+pub fn matches(chosen: &str, stored: &str) -> bool {
+    [reported(stored), stored].contains(&chosen.trim())
+}
+
+/// Returns the id that the operator has chosen, if the cluster with a stored id is another one.
+pub(crate) fn other_chosen<'a>(properties: &'a OverrideMap, stored: &str) -> Option<&'a str> {
+    let chosen = properties.get(CHOSEN)?.trim();
+    (!chosen.is_empty() && !matches(chosen, stored)).then_some(chosen)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

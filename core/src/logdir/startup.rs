@@ -293,6 +293,7 @@ impl Startup {
                 name,
                 files::META_PROPERTIES
                     | META_PROPERTIES_NEW
+                    | files::BOOTSTRAP_PROPERTIES
                     | IDENTITY_BACKUP
                     | LOST_AND_FOUND
                     | DEV_STORE

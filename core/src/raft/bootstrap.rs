@@ -13,7 +13,7 @@
 //! This applies only to a directory without a flushed offset, which is first written after the bootstrap. A directory with one has
 //! been in use, and a missing file there is a fatal error.
 
-use crate::storage::FileOp;
+use crate::{logdir::BootstrapDenial, storage::FileOp};
 
 use super::{Phase, Raft, config::RaftContext, error::RaftError, event::RaftEvent, startup::Step};
 
@@ -22,6 +22,12 @@ impl Raft {
     #[must_use]
     pub const fn is_founded(&self) -> bool {
         self.membership.has_voters()
+    }
+
+    /// Returns why this voter of a new cluster does not bootstrap it.
+    pub(crate) fn bootstrap_denial(&self) -> Option<&BootstrapDenial> {
+        let denial = self.peers.bootstrap_denial.as_ref();
+        denial.filter(|_| !self.is_founded() && self.voters().contains(self.local.key))
     }
 
     /// Starts the bootstrap in a new directory, if this replica is the sole voter.
@@ -64,7 +70,8 @@ impl Raft {
     }
 
     /// Rejects an empty metadata log on a configured voter whose directory has been part of a cluster. It would bootstrap
-    /// another one, in which all its partitions are strays.
+    /// another one, in which all its partitions are strays. Also rejects it on a sole voter that may not bootstrap, since that has
+    /// nobody to wait for.
     pub(super) fn check_may_be_empty(&self) -> Result<(), RaftError> {
         match &self.peers.cluster_data {
             Some(found)
@@ -75,7 +82,10 @@ impl Raft {
                     found: found.clone(),
                 })
             }
-            _ => Ok(()),
+            _ => match self.bootstrap_denial().filter(|_| self.is_only_voter()) {
+                Some(denial) => Err(RaftError::BootstrapDenied(denial.clone())),
+                None => Ok(()),
+            },
         }
     }
 

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::{
     ids::NodeId,
+    logdir::BootstrapDenial,
     planted::PlantedSet,
     storage::{LogDirId, Owner, StorageQueue},
     time::Now,
@@ -128,4 +129,6 @@ pub(crate) struct PeerSettings {
     pub(crate) cluster_data: Option<String>,
     /// A corrupt log was set aside, which explains an empty one. Until it has fetched the voters, this node is no candidate.
     pub(crate) was_reset: bool,
+    /// Why this node is no candidate in a bootstrap election. It may still vote in one.
+    pub(crate) bootstrap_denial: Option<BootstrapDenial>,
 }

@@ -83,8 +83,9 @@ impl Raft {
         if !self.membership.has_voters() {
             votes.require_witnesses(&self.peers.witnesses);
         }
-        // A new cluster needs every vote, so this keeps a node that had one from bootstrapping another.
-        if self.membership.has_voters() || !self.peers.was_reset {
+        // A new cluster needs every vote, so a node that withholds its own cannot bootstrap one. Its pre-votes still find a leader.
+        let may_bootstrap = !self.peers.was_reset && self.peers.bootstrap_denial.is_none();
+        if self.membership.has_voters() || may_bootstrap {
             votes.grant(self.membership.voters(), self.local.key);
         }
         let could_win = votes.are_enough_of(self.membership.voters());
@@ -98,6 +99,10 @@ impl Raft {
 
     /// Becomes a candidate in the next epoch. Vote requests wait until the self-vote is durable.
     pub(super) fn become_candidate(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
+        debug_assert!(
+            self.bootstrap_denial().is_none(),
+            "a node that may not bootstrap wins no pre-vote"
+        );
         let last = self.epoch();
         let epoch = last
             .0

@@ -5,6 +5,7 @@ use crate::{
     event::OfflineReason,
     ids::{Epoch, NodeId, Offset, Uuid},
     log::{AppendError, ReadError},
+    logdir::BootstrapDenial,
     storage::{FilePath, StorageFault},
 };
 
@@ -52,6 +53,9 @@ pub(super) enum RaftError {
          can only be imported, with seedlog.import.kafka=true"
     )]
     LogMissing { directory: FilePath, found: String },
+
+    #[error(transparent)]
+    BootstrapDenied(BootstrapDenial),
 
     #[error(
         "voter {node} is recorded with directory id {recorded}, but found {own}: this is another disk; restore the original \

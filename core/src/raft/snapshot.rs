@@ -49,7 +49,8 @@ impl SnapshotId {
             end_offset: offset.parse().ok()?,
             epoch: Epoch(epoch.parse().ok()?),
         };
-        (id.file_name() == name).then_some(id)
+        // Kafka's format step leaves a snapshot at offset 0. It has Kafka's records, and is no part of the log.
+        (id.end_offset != 0 && id.file_name() == name).then_some(id)
     }
 }
 

@@ -254,6 +254,8 @@ impl Raft {
             .voters()
             .iter()
             .map(|voter| voter.id)
+            // It would grant itself the vote that it withholds.
+            .filter(|id| *id != self.local.key.id || self.bootstrap_denial().is_none())
             .chain(servers.copied())
             .filter(|id| votes.is_open(*id) && self.requests.is_ready(*id, now))
             .collect();

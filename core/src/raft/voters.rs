@@ -87,6 +87,11 @@ impl VoterSet {
         }
     }
 
+    /// Reads the value of a control record that Kafka's format step wrote.
+    pub(crate) fn from_record(value: &[u8]) -> Option<Self> {
+        Self::decode(value).ok()
+    }
+
     /// Returns whether a voter matches the replica's node id and directory id.
     #[must_use]
     pub fn contains(&self, replica: ReplicaKey) -> bool {

@@ -48,18 +48,22 @@ pub(crate) fn initial_users(
 /// If the value is malformed.
 #[doc(hidden)]
 pub fn without_passwords(text: &str, seed: [u8; 32]) -> Result<String, &'static str> {
-    let entries = derive(text, seed)?.into_iter().map(|(name, scram, it)| {
-        let quote = if name.contains('"') { "" } else { "\"" };
-        format!(
-            "{}=[name={quote}{name}{quote},iterations={},salt={},storedkey={},serverkey={}]",
-            Mechanism::Scram(scram).name(),
-            it.iterations,
-            encode(&it.salt),
-            encode(&it.stored_key),
-            encode(&it.server_key)
-        )
-    });
+    let users = derive(text, seed)?;
+    let entries = (users.iter()).map(|(name, scram, it)| initial_user_entry(name, *scram, it));
     Ok(Vec::from_iter(entries).join(","))
+}
+
+/// Writes a credential as an entry of the setting.
+pub(crate) fn initial_user_entry(name: &str, scram: Scram, credential: &Credential) -> String {
+    let quote = if name.contains('"') { "" } else { "\"" };
+    format!(
+        "{}=[name={quote}{name}{quote},iterations={},salt={},storedkey={},serverkey={}]",
+        Mechanism::Scram(scram).name(),
+        credential.iterations,
+        encode(&credential.salt),
+        encode(&credential.stored_key),
+        encode(&credential.server_key)
+    )
 }
 
 fn derive(text: &str, seed: [u8; 32]) -> Result<Vec<(String, Scram, Credential)>, &'static str> {

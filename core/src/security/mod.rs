@@ -28,7 +28,7 @@ pub use self::{
     settings::{check_settings, inter_broker_login, uses_bearer_tokens},
 };
 pub(crate) use self::{
-    initial_users::initial_users,
+    initial_users::{initial_user_entry, initial_users},
     server::{Exchange, Progress, Rejection},
     settings::{ListenerSecurity, SecuritySettings},
 };

@@ -91,6 +91,9 @@ fn seedlog(work: Work, dir: &Path) -> Command {
         data.display(),
     );
     std::fs::write(&file, text).unwrap();
+    let mut format = Command::new(BINARY);
+    format.arg("format").arg("--config").arg(&file);
+    assert!(format.output().unwrap().status.success());
     let mut command = Command::new(BINARY);
     command.arg("start").arg("--config").arg(file);
     command.env("SEEDLOG_LOG", "error");

@@ -36,6 +36,8 @@ mod elections;
 pub mod extended_session;
 mod features;
 #[doc(hidden)]
+pub mod format;
+#[doc(hidden)]
 pub mod frames;
 #[doc(hidden)]
 pub mod group;

@@ -49,7 +49,8 @@ pub fn run(args: &StartArgs) -> ExitCode {
         Err(failure) => return failure.print(),
     };
 
-    if !config.may_become_initial_voter() {
+    // A single voter has nobody to wait for.
+    if config.is_formatted_while_new().is_none() || config.broker_config(&[]).is_alone() {
         return exit_code(node::run_broker(&config, Stop::Signals, None));
     }
     let relay = match SignalRelay::start() {
@@ -60,15 +61,12 @@ pub fn run(args: &StartArgs) -> ExitCode {
         }
     };
     while let Some(stop) = relay.subscribe() {
-        let (killed, has_resolved) = watch_first_server(config.clone());
+        let (killed, cause) = watch_new_controller(config.clone());
         let ended = node::run_broker(&config, Stop::Channel(stop), Some(killed));
-        if !matches!(ended, Ok(Exit::Forced)) || has_resolved.try_recv().is_err() {
+        let (Ok(Exit::Forced), Ok(cause)) = (&ended, cause.try_recv()) else {
             return exit_code(ended);
-        }
-        tracing::info!(
-        target: "seedlog::cli::start",
-                   "the first of controller.quorum.bootstrap.servers now resolves to this node; starting again"
-               );
+        };
+        tracing::info!(target: "seedlog::cli::start", "{cause}; starting again");
         config = match load(args) {
             Ok(config) => config,
             Err(error) => return config_error(error),
@@ -78,29 +76,40 @@ pub fn run(args: &StartArgs) -> ExitCode {
 }
 
 pub fn load(args: &StartArgs) -> Result<NodeConfig, SettingsError> {
-    match &args.config {
+    let config = match &args.config {
         Some(file) => NodeConfig::load(file, &args.overrides)
             .and_then(NodeConfig::check_ignored_variables)
             .map(without_environment),
         None => NodeConfig::from_environment(&args.overrides),
-    }
+    };
+    config?.require_format()
 }
 
-/// Kills a node without a cluster once it turns out to be the initial voter. The second channel signals that cause.
-fn watch_first_server(config: NodeConfig) -> (oneshot::Receiver<()>, mpsc::Receiver<()>) {
-    let ((kill, killed), (report, has_resolved)) = (oneshot::channel(), mpsc::channel());
+/// Kills a controller without a cluster once a new start could bootstrap one. The second channel has the cause.
+fn watch_new_controller(
+    config: NodeConfig,
+) -> (oneshot::Receiver<()>, mpsc::Receiver<&'static str>) {
+    let ((kill, killed), (report, reported)) = (oneshot::channel(), mpsc::channel());
+    let was_formatted = config.is_formatted_while_new() == Some(true);
     thread::spawn(move || {
-        while config.may_become_initial_voter() {
+        while config.is_formatted_while_new().is_some() {
             thread::sleep(LOOKUP_INTERVAL);
-            if config.is_first_server() && config.may_become_initial_voter() {
-                let _node_has_ended = report.send(());
-                return;
-            }
+            // The lookup blocks, and the node may join a cluster meanwhile.
+            let is_first = config.voters.is_empty() && config.is_first_server();
+            let cause = match config.is_formatted_while_new() {
+                Some(true) if !was_formatted => "the log directory is now formatted",
+                Some(_) if is_first => {
+                    "the first of controller.quorum.bootstrap.servers now resolves to this node"
+                }
+                _ => continue,
+            };
+            let _node_has_ended = report.send(cause);
+            return;
         }
         // Dropping it would kill the node.
         std::mem::forget(kill);
     });
-    (killed, has_resolved)
+    (killed, reported)
 }
 
 /// Adds a warning that names the `KAFKA_*` variables, if there are any.
@@ -147,7 +156,7 @@ pub(crate) fn exit_code(ended: Result<Exit, StartError>) -> ExitCode {
     }
 }
 
-/// Options of `seedlog start`.
+/// Options of `seedlog start` and `seedlog format`.
 #[derive(Debug, clap::Args)]
 pub struct StartArgs {
     /// The configuration file, with Kafka's property names [default: KAFKA_* variables, as in Kafka's container image]

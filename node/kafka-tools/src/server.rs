@@ -6,6 +6,7 @@ use std::{
 };
 
 use seedlog_commands::{
+    format::{check_cluster_id, log_dir, store},
     output::{print, print_error},
     start,
     start::StartArgs,
@@ -76,18 +77,14 @@ fn node(mut flags: Flags) -> Result<(PathBuf, NodeId), ToolError> {
     let overrides = Vec::new();
     let config = start::load(&StartArgs { config, overrides })
         .map_err(|error| ToolError::Reported(start::config_error(error)))?;
-    let dir = config
-        .log_dirs
-        .first()
-        .expect("valid settings have a log directory");
-    Ok((dir.clone(), config.node_id))
+    Ok((log_dir(&config).to_owned(), config.node_id))
 }
 
-/// A node formats its own directory, so this only leaves it the flags.
 fn format(mut flags: Flags) -> Result<(), ToolError> {
     let mut format = Format::default();
-    if let Some(id) = flags.value::<String>("cluster-id")? {
-        format.set_cluster_id(&id);
+    let id = flags.value::<String>("cluster-id")?;
+    if let Some(id) = &id {
+        format.set_cluster_id(id);
     }
     if let Some(list) = flags.value::<String>("initial-controllers")? {
         format.set_controllers(&list).map_err(usage)?;
@@ -98,15 +95,17 @@ fn format(mut flags: Flags) -> Result<(), ToolError> {
     for (name, _) in flags.take(&["standalone", "no-initial-controllers"]) {
         format.note_first_voter(&format!("--{name}"));
     }
-    // Earlier releases accepted a formatted directory without it.
-    flags.has("ignore-formatted");
+    let ignores_formatted = flags.has("ignore-formatted");
     for note in format.notes() {
         print_error(format_args!("warning: {note}"));
     }
     let (dir, _) = node(flags)?;
-    let is_new = format
-        .store(&dir)
-        .map_err(|error| super::failure(format!("cannot write to {}: {error}", dir.display())))?;
+    match id.map_or(Ok(()), |id| check_cluster_id(&dir, &id)) {
+        // Start scripts pass a new random id each time.
+        Err(problem) if ignores_formatted => print_error(format_args!("warning: {problem}")),
+        checked => checked.map_err(super::failure)?,
+    }
+    let is_new = store(&format, &dir).map_err(super::failure)?;
     Ok(match is_new {
         true => print(format_args!(
             "Formatting metadata directory {}.",

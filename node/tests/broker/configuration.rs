@@ -41,8 +41,15 @@ impl Dir {
         fs::read_to_string(self.0.path().join(name)).unwrap()
     }
 
-    /// Returns the log if the node does not start.
+    /// Formats first, and returns the log if the node does not start.
     fn start(&self, line: &str, variables: &[(&str, &str)]) -> Result<Process, String> {
+        if let Some(flags) = line.strip_prefix("start") {
+            let mut format = Command::new(binary());
+            format.arg("format").args(flags.split_whitespace());
+            format.envs(variables.iter().copied());
+            // The start reports invalid settings too.
+            format.current_dir(self.0.path()).output().unwrap();
+        }
         let mut command = Command::new("nohup");
         command
             .arg(binary())

@@ -37,15 +37,20 @@ fn ok(line: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Starts a node from variables, with its log directory and its log in `dir`.
+/// Formats and starts a node from variables, with its log directory and its log in `dir`.
 fn launch(dir: &Path, variables: &[(&str, &str)]) -> Process {
     fs::create_dir_all(dir).unwrap();
-    let mut command = command("seedlog start");
-    command
-        .env("KAFKA_LOG_DIRS", dir.join("data"))
-        .envs(variables.iter().copied());
-    Process::spawn(
+    let [mut format, mut start] = ["seedlog format", "seedlog start"].map(|line| {
+        let mut command = command(line);
         command
+            .env("KAFKA_LOG_DIRS", dir.join("data"))
+            .envs(variables.iter().copied());
+        command
+    });
+    // The start reports invalid settings too.
+    format.output().unwrap();
+    Process::spawn(
+        start
             .stdout(Stdio::piped())
             .stderr(File::create(dir.join("log")).unwrap()),
     )
@@ -204,26 +209,69 @@ fn the_format_command_leaves_its_flags_to_the_start_without_a_password() {
 }
 
 #[test]
-fn an_existing_cluster_keeps_its_id_and_says_so() {
+fn a_variable_with_another_id_stops_the_start() {
     let (dir, [port]) = (temp_dir(), free_ports());
     let listeners = format!("PLAINTEXT://{port}");
-    for id in ["first", "second", "not=valid"] {
-        let mut node = launch(
+    let launch = |id| {
+        launch(
             dir.path(),
             &[("KAFKA_LISTENERS", &listeners), ("KAFKA_CLUSTER_ID", id)],
-        );
-        assert!(node.ready(Duration::from_secs(60)), "{}", log(dir.path()));
-        assert_eq!(
-            ok(&format!("kafka-cluster cluster-id -b {port}")),
-            "Cluster ID: first\n"
-        );
-        assert_eq!(
-            log(dir.path())
-                .lines()
-                .any(|it| it.contains("cluster id") && it.contains("has no effect")),
-            id != "first"
-        );
+        )
+    };
+    for (id, message) in [
+        ("first", ""),
+        ("second", "belongs to cluster first,"),
+        ("not=valid", "cluster id has no effect"),
+    ] {
+        let mut node = launch(id);
+        assert_eq!(node.ready(Duration::from_secs(60)), id != "second");
+        assert!(log(dir.path()).contains(message), "{}", log(dir.path()));
+        if id != "second" {
+            let reported = ok(&format!("kafka-cluster cluster-id -b {port}"));
+            assert_eq!(reported, "Cluster ID: first\n");
+        }
     }
+}
+
+/// Start scripts for Confluent's image format with a new random id each time.
+#[test]
+fn the_variable_outranks_the_format_steps_id_at_every_start() {
+    let dir = temp_dir();
+    let file = dir.path().join("server.properties");
+    fs::write(&file, format!("log.dirs={}/data", dir.path().display())).unwrap();
+    let line = format!("kafka-storage format -c {}", file.display());
+    let variables = [
+        ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0"),
+        ("CLUSTER_ID", "prod"),
+    ];
+    for random in ["one", "other"] {
+        ok(&format!("{line} --ignore-formatted -t {random}"));
+        let mut node = launch(dir.path(), &variables);
+        assert!(node.ready(Duration::from_secs(60)), "{}", log(dir.path()));
+        let reported = ok(&format!("kafka-cluster cluster-id -b {}", node.address()));
+        assert_eq!(reported, "Cluster ID: prod\n");
+    }
+
+    ok(&format!("{line} -t prod"));
+    assert_eq!(run(&format!("{line} -t staging")).status.code(), Some(1));
+}
+
+/// Releases before 0.3.0 ignored the variable, and had no format step.
+#[test]
+fn a_cluster_that_has_always_ignored_the_variable_still_starts() {
+    let dir = temp_dir();
+    assert!(
+        Process::dev(&dir.path().join("data"), &[], Stdio::null())
+            .stop()
+            .success()
+    );
+    let variables = [
+        ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0"),
+        ("CLUSTER_ID", CLUSTER_ID),
+    ];
+    let mut node = launch(dir.path(), &variables);
+    assert!(node.ready(Duration::from_secs(60)), "{}", log(dir.path()));
+    assert!(log(dir.path()).contains("this cluster has generated its id"));
 }
 
 /// Starts a broker and controller with one bootstrap server. `ports` has the controllers' addresses, and then the brokers'.

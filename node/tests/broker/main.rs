@@ -26,6 +26,7 @@ mod may_stop;
 mod memory;
 mod monitoring;
 mod neighbours;
+mod new_clusters;
 mod permissions;
 mod records;
 mod redundancy;

@@ -7,6 +7,7 @@ mod closing;
 mod cluster;
 mod coordinator;
 mod fairness;
+mod formatting;
 mod hostile;
 mod journal;
 mod link;

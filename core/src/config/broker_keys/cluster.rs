@@ -88,6 +88,7 @@ settings! {
     pub SEEDLOG_CLOCK_TOLERANCE_MS: i64 = key("seedlog.clock.tolerance.ms", Long, Some("60000"), AtLeast(100), ReadOnly, "How far a wall clock may jump, or differ from the majority's, before it counts as wrong.").internal(),
     pub SEEDLOG_DISK_STALL_TIMEOUT_MS: i64 = key("seedlog.disk.stall.timeout.ms", Int, Some("8000"), AtLeast(0), ClusterWide, "How long the disk may make no progress before the node gives up its leaderships; 0 for no limit.").internal(),
     pub SEEDLOG_FEATURES_AUTO_UPGRADE_ENABLE: bool = key("seedlog.features.auto.upgrade.enable", Boolean, Some("false"), Any, ReadOnly, "Whether the active controller finalizes new feature levels as soon as every node supports them.").internal(),
+    pub SEEDLOG_FORMAT_REQUIRED: bool = key("seedlog.format.required", Boolean, None, Any, ReadOnly, "Whether a new cluster needs a formatted log directory; seedlog start sets it outside the image.").internal(),
     pub SEEDLOG_IMPORT_KAFKA: bool = key("seedlog.import.kafka", Boolean, Some("false"), Any, ReadOnly, "Whether the first start imports the log directory of a stopped Kafka node.").internal(),
     pub SEEDLOG_IMPORT_KAFKA_BYTES: i64 = key("seedlog.import.kafka.bytes", Long, Some("0"), AtLeast(0), ReadOnly, "The size of Kafka's files beside an imported log directory; set at startup.").internal(),
     pub SEEDLOG_INITIAL_CLUSTER_ID: Text = key("seedlog.initial.cluster.id", String, None, Any, ReadOnly, "The id that a new cluster reports to clients; random when unset.").internal(),

@@ -216,7 +216,9 @@ impl<'layers> Layers<'layers> {
             .collect();
         for name in set.into_iter().flat_map(OverrideMap::keys) {
             let defined = broker_key(name).is_some_and(|key| shown(&key));
-            if !defined && !names.contains(name) {
+            // `seedlog start` sets this one by itself, and Kafka has none.
+            let is_implied = name == broker_keys::SEEDLOG_FORMAT_REQUIRED.name();
+            if !defined && !is_implied && !names.contains(name) {
                 names.push(name.clone());
             }
         }

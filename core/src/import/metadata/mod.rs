@@ -1,9 +1,11 @@
 //! Replays Kafka's metadata log, as its only voter would after a restart.
 
 mod configs;
+mod format_step;
 mod image;
 mod records;
 
+pub use self::format_step::format_step_settings;
 pub(super) use self::records::State;
 use self::records::{ABORT_TRANSACTION, BEGIN_TRANSACTION, END_TRANSACTION};
 use super::{

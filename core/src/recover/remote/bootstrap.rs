@@ -95,7 +95,9 @@ impl RemoteBackup {
         rng.set_stream(
             crc32c::crc32c(self.image.cluster_id().unwrap_or_default().as_bytes()).into(),
         );
-        let (cluster_id, directory_id) = (random_id(rng).to_string(), random_id(rng));
+        // A node does not start with another id than the one in its settings.
+        let cluster_id = crate::logdir::cluster_id::generate(&config.properties, random_id(rng));
+        let directory_id = random_id(rng);
         let meta = MetaProperties {
             cluster_id: Some(cluster_id.clone()),
             node_id: node,

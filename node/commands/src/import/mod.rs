@@ -195,16 +195,13 @@ impl<'a> Site<'a> {
         self.unchanged_files().map(|files| Some(files.bytes()))
     }
 
-    /// Lets a node start without Kafka's data, as in a new installation, unless that data is close by.
+    /// Lets a node go on without Kafka's data, unless that data is close by. It may join a cluster, but the core starts no new one.
     fn check_is_new(&self) -> Result<(), Failure> {
         let root = self.directory.root();
         if root.join(METADATA_LOG).exists() {
             return Ok(());
         }
-        self.check_nearby()?;
-        let dir = escaped(root.display());
-        tracing::warn!(target: "seedlog::cli::import", "{SETTING} is set, but Kafka has not run on {dir}; starting without its data");
-        Ok(())
+        self.check_nearby()
     }
 
     fn check_nearby(&self) -> Result<(), Failure> {

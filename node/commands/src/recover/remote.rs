@@ -9,7 +9,7 @@ use std::{
 use seedlog_core::{
     broker::{BrokerConfig, Listener},
     ids::NodeId,
-    logdir::files::{META_PROPERTIES, MetaProperties},
+    logdir::files::{BOOTSTRAP_PROPERTIES, META_PROPERTIES, MetaProperties},
     recover::{FileChange, Gap, PerformAll, RecoverError, RemoteBackup, RemoteHistory},
     time::Timestamp,
 };
@@ -235,7 +235,7 @@ fn check_empty(root: &Path, store: Option<&Path>) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name();
         let holds_store = store.is_some_and(|store| store.starts_with(entry.path()));
-        let is_own = name.to_string_lossy().starts_with(SEED_FILE);
+        let is_own = name.to_string_lossy().starts_with(SEED_FILE) || name == BOOTSTRAP_PROPERTIES;
         if !is_own && name != ".lock" && name != "lost+found" && !holds_store {
             return Err(io::Error::other(format!(
                 "the log directory is not empty: it contains {}; set log.dirs to an empty directory",

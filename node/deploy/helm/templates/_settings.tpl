@@ -55,6 +55,7 @@
 {{- $_ := set $settings "controller.quorum.voters" (join "," $voters) }}
 {{- $_ := set $settings "controller.listener.names" "CONTROLLER" }}
 {{- $_ := set $settings "inter.broker.listener.name" "NODE" }}
+{{- $_ := set $settings "seedlog.format.required" "false" }}
 {{- $_ := set $settings "log.dirs" "/var/lib/seedlog/data" }}
 {{- $_ := set $settings "seedlog.http.listener" ":9644" }}
 {{- $_ := set $settings "config.providers" "secret" }}

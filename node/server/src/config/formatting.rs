@@ -1,32 +1,41 @@
-//! What Kafka's format step says about a new cluster: its id, its voters and its first SCRAM users.
+//! The format step, which asks for a new cluster and may give its id, its voters and its first SCRAM users.
 //!
-//! A node needs no such step, so each flag becomes a setting. `kafka-storage format` leaves them in a file for the start.
+//! Each flag becomes a setting, which waits in a file for the start. That file also tells the core that it may bootstrap a cluster.
 
 use std::{
     collections::BTreeSet,
     env, fs,
     io::{self, Write as _},
     os::unix::fs::{MetadataExt as _, chown},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use seedlog_core::{
     config::{OverrideMap, broker_keys, parse_properties},
+    import::format_step_settings,
     logdir::{
         cluster_id::{self, CHOSEN, FORM},
-        files::{META_PROPERTIES, MetaProperties},
+        files::{BOOTSTRAP_PROPERTIES as FILE, META_PROPERTIES, MetaProperties},
     },
     security::without_passwords,
     sorted::CollectMap,
 };
 
-use super::{Problems, items, quorum, read_text};
+use super::{
+    LOG_DIR, ListenerConfig, NodeConfig, Problems, SettingsError, image::Image, items, quorum,
+    read_text,
+};
 use crate::{
     files::{imported::data_dir, private},
     sys,
 };
 
-const FILE: &str = "bootstrap.properties";
+const METADATA_LOG: &str = "__cluster_metadata-0";
+/// Where Kafka's own format step leaves its flags. Its releases differ.
+const KAFKA_FILES: [&str; 2] = [
+    "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint",
+    "bootstrap.checkpoint",
+];
 const VERSION: &str = "1";
 pub(super) const ARGUMENTS: &str = "STORAGE_FORMAT_ARGS";
 pub(super) const ID_VARIABLES: [&str; 3] =
@@ -35,6 +44,49 @@ pub(super) const ID_VARIABLES: [&str; 3] =
 const VOTERS: &str = broker_keys::CONTROLLER_QUORUM_VOTERS.name();
 const SERVERS: &str = broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name();
 const USERS: &str = broker_keys::SEEDLOG_SCRAM_INITIAL_USERS.name();
+const REQUIRED: &str = broker_keys::SEEDLOG_FORMAT_REQUIRED.name();
+
+impl NodeConfig {
+    /// Adds the rules of `seedlog start`: the operator names the log directory, and formats it. The image does both by itself.
+    ///
+    /// # Errors
+    /// If `log.dirs` is not set, unless the default directory is in use already.
+    #[doc(hidden)]
+    pub fn require_format(mut self) -> Result<Self, SettingsError> {
+        let names = [broker_keys::LOG_DIRS.name(), broker_keys::LOG_DIR.name()];
+        let is_named = names.iter().any(|it| self.properties.contains_key(*it));
+        if !is_named && !quorum::has_joined(&self.log_dirs) {
+            let mut problems = Problems::default();
+            problems.add(format!(
+                "log.dirs is not set, and many systems clear its default {LOG_DIR} on reboot; set it to a directory that lasts"
+            ));
+            return Err(SettingsError::Refused(problems));
+        }
+
+        if Image::current().is_none() {
+            let setting = self.properties.entry(REQUIRED.to_owned());
+            setting.or_insert_with(|| "true".to_owned());
+        }
+        Ok(self)
+    }
+
+    /// Returns whether this is a controller without a cluster, and if so, whether it is formatted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_formatted_while_new(&self) -> Option<bool> {
+        let is_controller = self.listeners.iter().any(ListenerConfig::is_controller);
+        let is_new = is_controller && !quorum::has_joined(&self.log_dirs);
+        is_new.then(|| self.log_dirs.iter().any(|dir| dir.join(FILE).exists()))
+    }
+
+    /// Returns the id that a new cluster would get, unless that is random.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn chosen_cluster_id(&self) -> Option<&str> {
+        let chosen = self.properties.get(CHOSEN).map(String::as_str);
+        chosen.filter(|it| !it.is_empty())
+    }
+}
 
 /// The settings that stand for the flags of a format step.
 #[derive(Debug, Default)]
@@ -98,7 +150,7 @@ impl Format {
         Some(stored.settings.remove(CHOSEN).unwrap_or_default())
     }
 
-    /// Stores the settings in a log directory. Returns `false` if that has such settings already, or belongs to a cluster.
+    /// Formats a log directory with these settings. Returns `false`, and changes nothing, if that is formatted or belongs to a cluster.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -111,9 +163,14 @@ impl Format {
             let line = format!("{name}={value}").replace('\\', r"\\");
             text += &(line.replace('\n', r"\n").replace('\r', r"\r") + "\n");
         }
-        if !dir.exists() {
-            private::create_dir_all(dir)?;
-            inherit_owner(dir);
+        let created = Vec::from_iter(dir.ancestors().take_while(|it| !it.exists()));
+        private::create_dir_all(dir)?;
+        for new in created.into_iter().rev() {
+            inherit_owner(new);
+            // The node finds these directories, and so does not make them durable itself.
+            if let Some(parent) = new.parent() {
+                fs::File::open(parent)?.sync_all()?;
+            }
         }
         let temporary = dir.join(format!("{FILE}.tmp"));
         let mut options = private::file_options(&temporary);
@@ -133,7 +190,9 @@ impl Format {
         let path = dir.join(FILE);
         // The start reports a log directory that it cannot use.
         if !path.exists() {
-            return Ok(None);
+            return pending_kafka_file(dir)
+                .map(|it| Self::load_kafkas(&it))
+                .transpose();
         }
         let text =
             read_text(&path).map_err(|it| format!("cannot read {}: {it}", path.display()))?;
@@ -141,7 +200,7 @@ impl Format {
         let mut settings: OverrideMap = properties.map(|it| (it.name, it.value)).collect_map();
         if settings.remove("version").as_deref() != Some(VERSION) {
             return Err(format!(
-                "{} does not have version {VERSION}; remove it, and repeat kafka-storage format",
+                "{} does not have version {VERSION}; remove it, and repeat the format step",
                 path.display()
             ));
         }
@@ -149,6 +208,18 @@ impl Format {
             settings,
             ..Self::default()
         }))
+    }
+
+    fn load_kafkas(path: &Path) -> Result<Self, String> {
+        let shown = path.display();
+        let content = fs::read(path).map_err(|it| format!("cannot read {shown}: {it}"))?;
+        let settings = format_step_settings(&content).ok_or_else(|| {
+            format!("{shown} is corrupt, or too new; empty the log directory, and run `seedlog format --config FILE`")
+        })?;
+        Ok(Self {
+            settings,
+            ..Self::default()
+        })
     }
 
     /// Reads the variables with which Kafka's images run the format step.
@@ -202,7 +273,7 @@ impl Format {
 
     /// Fills in the settings that are unset: first from the file in the log directory, then from these flags.
     pub(super) fn apply(
-        self,
+        mut self,
         settings: &mut OverrideMap,
         dir: &Path,
         problems: &mut Problems,
@@ -214,7 +285,7 @@ impl Format {
         {
             problems.add(format!("{CHOSEN}: {FORM}"));
         }
-        let is_new = !quorum::has_joined(&[dir.to_owned()]);
+        let is_new = !quorum::has_joined(&[dir.to_owned()]) || pending_kafka_file(dir).is_some();
         let stored = Self::load(dir);
         for problem in self.problem.iter().chain(stored.as_ref().err()) {
             match is_new {
@@ -222,14 +293,21 @@ impl Format {
                 false => notes.push(problem.clone()),
             }
         }
+        self.drop_ignored_cluster_id(dir);
         notes.extend(self.notes);
-        let stored = stored.ok().flatten().unwrap_or_default();
+        let mut stored = stored.ok().flatten().unwrap_or_default();
+        if !is_new {
+            // It lies on the same volume as the cluster's id, so it cannot show that the volume is the wrong one.
+            stored.settings.remove(CHOSEN);
+        }
         let voters = stored
             .settings
             .get(VOTERS)
             .or_else(|| self.settings.get(VOTERS))
             .cloned();
-        for (name, value) in stored.settings.into_iter().chain(self.settings) {
+        // The variable's id goes before the stored one, because every later start compares it with the cluster's.
+        let id = self.settings.remove_entry(CHOSEN);
+        for (name, value) in id.into_iter().chain(stored.settings).chain(self.settings) {
             let own = settings.get(&name).map(|it| it.trim());
             match own.filter(|it| !it.is_empty()) {
                 _ if name == USERS => prepend_users(settings, &value),
@@ -245,15 +323,44 @@ impl Format {
         {
             notes.extend(apply_voters(voters, settings, is_new));
         }
-        let own = identity(dir).and_then(|it| it.cluster_id);
-        if let Some((chosen, own)) = settings
-            .get(CHOSEN)
-            .zip(own.as_deref().map(cluster_id::reported))
-            && chosen.trim() != own
+    }
+
+    /// Releases before 0.3.0 generated an id whatever the variables said. Such a cluster has no chosen id and no format step, and
+    /// a variable that differs does not show that its volume is the wrong one.
+    fn drop_ignored_cluster_id(&mut self, dir: &Path) {
+        let mut signs = KAFKA_FILES.iter().chain([&FILE]);
+        if let Some(own) = identity(dir).and_then(|it| it.cluster_id)
+            && cluster_id::reported(&own) == own
+            && !signs.any(|it| dir.join(it).exists())
+            && let Some(chosen) = self.settings.remove(CHOSEN).filter(|it| *it != own)
         {
-            notes.push(format!("the cluster id {chosen} has no effect: it applies to a new cluster, and this one is {own}"));
+            self.notes.push(format!(
+                "the cluster id {chosen} has no effect, because this cluster has generated its id {own}; a node with a new disk \
+                 does not join until the variable is corrected or removed"
+            ));
         }
     }
+}
+
+/// Returns the file with the flags of Kafka's own format step, while the metadata log is empty.
+fn pending_kafka_file(dir: &Path) -> Option<PathBuf> {
+    let dir = data_dir(dir);
+    let file = KAFKA_FILES
+        .iter()
+        .map(|it| dir.join(it))
+        .find(|it| it.exists())?;
+    let holds_records = |entry: fs::DirEntry| {
+        let path = entry.path();
+        let is_log = path
+            .extension()
+            .is_some_and(|it| it == "log" || it == "checkpoint");
+        is_log && path != file && entry.metadata().is_ok_and(|it| it.len() > 0)
+    };
+    let mut entries = fs::read_dir(dir.join(METADATA_LOG))
+        .into_iter()
+        .flatten()
+        .flatten();
+    (!entries.any(holds_records)).then_some(file)
 }
 
 /// Returns what `meta.properties` says, if it is readable.
@@ -292,7 +399,7 @@ fn apply_voters(list: String, settings: &mut OverrideMap, is_new: bool) -> Optio
         ));
     }
     settings.insert(VOTERS.to_owned(), list);
-    is_few.then(|| format!("list every controller in {SERVERS}: without its disk and the format step, a node could bootstrap a second cluster"))
+    is_few.then(|| format!("list every controller in {SERVERS}: otherwise a node that is formatted again after losing its disk could bootstrap a second cluster"))
 }
 
 /// Start scripts format as root, and then start the node as the directory's owner. No other user may do this, or needs to.

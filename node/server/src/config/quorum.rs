@@ -150,15 +150,6 @@ pub(super) fn initial_voter(
 }
 
 impl NodeConfig {
-    /// Returns whether this is a controller that has yet to find its cluster. It would bootstrap one if the first of
-    /// `controller.quorum.bootstrap.servers` came to resolve to it.
-    #[doc(hidden)]
-    pub fn may_become_initial_voter(&self) -> bool {
-        self.voters.is_empty()
-            && self.listeners.iter().any(ListenerConfig::is_controller)
-            && !has_joined(&self.log_dirs)
-    }
-
     /// Resolves the first bootstrap server again. Blocks.
     #[doc(hidden)]
     pub fn is_first_server(&self) -> bool {

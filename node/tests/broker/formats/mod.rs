@@ -121,7 +121,13 @@ fn run(command: &mut Command, input: &str) {
 
 fn dev(dir: &Path, brokers: i16) -> Process {
     let log = fs::File::create(dir.join("broker.log")).unwrap();
-    Process::dev(&dir.join("data"), &["--brokers", &brokers.to_string()], log)
+    // Some of the directories have ACLs.
+    let flags = [
+        "--brokers",
+        &brokers.to_string(),
+        "--override=authorizer.class.name=",
+    ];
+    Process::dev(&dir.join("data"), &flags, log)
 }
 
 fn leader(address: SocketAddr, partition: i32) -> Connection {

@@ -37,7 +37,7 @@ function launch(name, program, args, env = {}) {
 process.on("exit", () => children.forEach((child) => child.kill("SIGKILL")));
 
 function start(node) {
-  node.process = launch(node.id, SEEDLOG_BIN, ["start"], {
+  const env = {
     KAFKA_NODE_ID: node.id,
     KAFKA_PROCESS_ROLES: "broker,controller",
     KAFKA_LISTENERS: `PLAINTEXT://${node.kafka},INTERNAL://${node.internal},CONTROLLER://${node.controller}`,
@@ -57,7 +57,9 @@ function start(node) {
     KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS: 3,
     KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS: 0,
     KAFKA_SEEDLOG_HTTP_LISTENER: node.http,
-  });
+  };
+  assert.equal(spawnSync(SEEDLOG_BIN, ["format"], { env, cwd: RUN }).status, 0);
+  node.process = launch(node.id, SEEDLOG_BIN, ["start"], env);
 }
 
 function cli(line, { more = [], input, status = 0 } = {}) {

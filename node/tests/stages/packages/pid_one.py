@@ -27,7 +27,7 @@ CLIENT_MS = [0, 3, 10, 200]
 TIMEOUT_S = 10
 
 NODES = [
-    "seedlog start --override log.dirs=data",
+    "seedlog start --override log.dirs=data --override seedlog.format.required=false",
     "seedlog dev --data data",
     "seedlog dev --data data --brokers 3",
     "kafka-server-start server.properties",
@@ -119,7 +119,8 @@ def main() -> None:
     with TemporaryDirectory() as work:
         os.chdir(work)
         os.environ["TMPDIR"] = work
-        Path("server.properties").write_text("log.dirs=data\n")
+        # As in the image, since each start has a new directory.
+        Path("server.properties").write_text("log.dirs=data\nseedlog.format.required=false\n")
         Path("voter.properties").write_text(
             "log.dirs=data\nnode.id=1\nprocess.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n"
             "listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n"
@@ -130,7 +131,7 @@ def main() -> None:
             assert broker.stdout and broker.stdout.readline().startswith(b"ready ")
             subprocess.run(f"seedlog topic create t {BROKER}".split(), check=True)
             results = [check(prefix, line, line in NODES) for prefix in ([], entrypoint) for line in NODES + CLIENTS]
-            results.append(check(entrypoint, "/usr/local/bin/run KAFKA_LOG_DIRS=data", True))
+            results.append(check(entrypoint, "/usr/local/bin/run KAFKA_LOG_DIRS=data KAFKA_SEEDLOG_FORMAT_REQUIRED=false", True))
             broker.terminate()
     print(f"{sum(results)} passed, {results.count(False)} failed")
     sys.exit(not all(results))

@@ -95,6 +95,7 @@ def start_cluster(cleanup, name, size):
             f"listeners=PLAINTEXT://{node.broker},CONTROLLER://{node.controller}\nseedlog.schema.registry.listener={node.registry}\n"
             f"default.replication.factor={size}\noffsets.topic.replication.factor={size}\nmin.insync.replicas={size // 2 + 1}\n"
         )
+        subprocess.run([SEEDLOG, "format", "--config", node.config], check=True, capture_output=True)
         node.start()
     for node in nodes:
         node.await_ready()

@@ -54,6 +54,7 @@ class Node:
             f"{SETTINGS}node.id={number}\nlog.dirs={self.data}\ncontroller.quorum.voters={voters}\n"
             f"listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controllers[number]}\n"
         )
+        subprocess.run([SEEDLOG, "format", "--config", self.config], check=True, capture_output=True)
         self.start()
 
     def start(self):

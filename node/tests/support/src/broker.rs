@@ -153,10 +153,10 @@ impl Site {
         self.dir.join("data")
     }
 
-    /// Starts Seedlog, which must exit without becoming ready. Returns its exit status and the log of this run.
+    /// Starts Seedlog without a format step. It must exit without becoming ready. Returns its exit status and the log of this run.
     pub fn start_rejected(&self) -> (Option<i32>, String) {
         let before = fs::read_to_string(self.log()).unwrap_or_default().len();
-        let mut process = self.launch();
+        let mut process = self.launch_unformatted();
         assert!(!process.ready(START_TIMEOUT), "the start was accepted");
         crate::application::wait_until("the node to exit", || !process.alive());
         let status = process.child.wait().expect("a child can be waited for");
@@ -176,6 +176,7 @@ impl Site {
 
     /// Starts Seedlog as the child of a wrapper command.
     pub fn start_under(&self, wrapper: &[&str]) -> Process {
+        self.format();
         let mut process = self.launch_under(wrapper);
         assert!(
             process.ready(START_TIMEOUT),
@@ -190,7 +191,31 @@ impl Site {
 
     /// Starts Seedlog without waiting, since a node may need its peers to become ready.
     pub fn launch(&self) -> Process {
+        self.format();
+        self.launch_unformatted()
+    }
+
+    /// Like [`Self::launch`], on the log directory as it is.
+    pub fn launch_unformatted(&self) -> Process {
         self.launch_under(&[])
+    }
+
+    /// Formats a log directory that no node has used. A failure is left to the start, which reports invalid settings too. Releases
+    /// up to 0.4.0 neither have the command nor need it.
+    fn format(&self) {
+        if self.log_dir().join("meta.properties").exists() {
+            return;
+        }
+        // Injected faults are meant for the node.
+        let variables = self.environment.iter().filter(|it| it.0 != "LD_PRELOAD");
+        let mut command = Command::new(&self.binary);
+        command
+            .envs(variables.cloned())
+            .args(["format", "--config"]);
+        command
+            .arg(self.settings_file())
+            .output()
+            .expect("seedlog starts");
     }
 
     fn launch_under(&self, wrapper: &[&str]) -> Process {
@@ -274,7 +299,8 @@ impl Site {
         command
     }
 
-    fn settings_file(&self) -> PathBuf {
+    /// The path of `server.properties`.
+    pub fn settings_file(&self) -> PathBuf {
         self.dir.join("server.properties")
     }
 
