@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use seedlog_core::protocol::{KafkaString, messages::ConsumerGroupHeartbeatRequestData};
 use seedlog_test_support::{
     raw::Connection,
-    shell::{column, filled},
+    shell::{column, filled, numbers},
 };
 
 use crate::{
@@ -117,6 +117,79 @@ fn failed_write_commits_nothing() {
         .unwrap();
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(broker.ok(line, b""), "1\n2\n3\n");
+}
+
+#[test]
+fn output_that_is_not_open_for_writing_commits_nothing() {
+    let broker = filled(3);
+    let line = "consume -t t -g g --from-beginning -e";
+    let read_only = File::open("/dev/null").unwrap();
+    let output = command(&broker.address, line).stdout(read_only).output();
+    assert_eq!(output.unwrap().status.code(), Some(1));
+    assert_eq!(broker.ok(line, b""), numbers(3));
+}
+
+#[test]
+fn offset_below_the_log_start_resumes_at_the_start() {
+    let broker = filled(6);
+    assert_eq!(
+        broker.ok("consume t -g g --from-beginning -n 2", b""),
+        "1\n2\n"
+    );
+    broker.ok("topic trim t -p 0 --before-offset 3", b"");
+    assert_eq!(broker.ok("consume t -g g -e", b""), "4\n5\n6\n");
+}
+
+#[test]
+fn added_partition_is_read_from_its_start() {
+    let broker = filled(3);
+    assert_eq!(broker.ok("consume t -g g -e", b""), "");
+    broker.ok("topic alter t --partitions 2", b"");
+    broker.ok("produce t -p 1", b"new\n");
+    assert_eq!(broker.ok("consume t -g g -e", b""), "new\n");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn reader_that_closes_the_pipe_leaves_the_other_records_to_the_group() {
+    use std::io::{BufRead as _, BufReader};
+
+    let broker = filled(1_000);
+    broker.ok(
+        "group reset-offsets s --share -t t --to-earliest --execute",
+        b"",
+    );
+    // As `head` does, it takes whatever the pipe has, and discards the surplus.
+    let head = |line: &str, count: usize| {
+        let mut member = command(&broker.address, line).spawn().unwrap();
+        let lines = BufReader::new(member.stdout.take().unwrap()).lines();
+        assert_eq!(lines.take(count).count(), count);
+        assert!(member.wait().unwrap().success());
+    };
+
+    head("consume t -g g --from-beginning -e", 1);
+    assert_eq!(described(&broker, "CURRENT-OFFSET"), "1");
+    head("consume t -g g", 10);
+    assert_eq!(broker.ok("consume t -g g -n 1", b""), "12\n");
+
+    head("consume t --share-group s -n 100", 1);
+    assert_eq!(
+        column(&broker.ok("group describe s", b""), "START-OFFSET"),
+        ["0"]
+    );
+}
+
+#[test]
+fn reader_that_waits_for_the_exit_gets_every_record() {
+    let broker = filled(100);
+    let line = "consume t -g g --from-beginning -e";
+    let mut member = command(&broker.address, line).spawn().unwrap();
+    assert!(member.wait().unwrap().success());
+    assert_eq!(
+        member.wait_with_output().unwrap().stdout,
+        numbers(100).as_bytes()
+    );
+    assert_eq!(described(&broker, "CURRENT-OFFSET"), "100");
 }
 
 #[test]

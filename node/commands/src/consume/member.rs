@@ -42,6 +42,7 @@ pub(super) async fn run(
     args: &ConsumeArgs,
     group: &str,
     mut client: ClientConfig,
+    initial_partitions: BTreeSet<TopicPartition>,
 ) -> Result<ExitCode, CommandError> {
     client.metadata_max_age_ms = METADATA_MAX_AGE_MS;
     let mut config = GroupConfig::new(group, args.topics());
@@ -58,7 +59,8 @@ pub(super) async fn run(
             frame_bytes_max,
         ),
         format: args.format.format(&args.bootstrap)?,
-        writer: Writer::default(),
+        writer: Writer::new()?,
+        initial_partitions,
         connect_errors: ConnectErrors::default(),
         phase: Phase::Starting,
         progress_at: Instant::now(),
@@ -97,6 +99,8 @@ struct Member<'a> {
     driver: Driver<GroupConsumer>,
     format: Format,
     writer: Writer,
+    /// The partitions that existed when the command started.
+    initial_partitions: BTreeSet<TopicPartition>,
     connect_errors: ConnectErrors,
     phase: Phase,
     progress_at: Instant,
@@ -218,12 +222,9 @@ impl Member<'_> {
     fn on_event(&mut self, event: GroupEvent) -> Result<(), CommandError> {
         match event {
             GroupEvent::Assigned { offsets, .. } => {
-                if let Some(time) = self.args.console.reset_time {
-                    for (partition, _) in offsets.iter().filter(|it| it.1.is_none()) {
-                        self.driver
-                            .machine_now()
-                            .0
-                            .seek(partition, StartAt::Timestamp(time));
+                for (partition, _) in offsets.iter().filter(|it| it.1.is_none()) {
+                    if let Some(start) = self.first_start(partition, &offsets) {
+                        self.driver.machine_now().0.seek(partition, start);
                     }
                 }
                 self.phase = Phase::Reading(offsets.into_keys().collect());
@@ -252,6 +253,25 @@ impl Member<'_> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns where to start in a partition without a committed offset, unless the reset policy decides.
+    fn first_start(
+        &self,
+        partition: &TopicPartition,
+        committed: &BTreeMap<TopicPartition, Option<Offset>>,
+    ) -> Option<StartAt> {
+        let console = &self.args.console;
+        if console.offset_reset.is_some() {
+            return console.reset_time.map(StartAt::Timestamp);
+        }
+
+        // Every record of a partition that was added after the group began to read its topic is new to the group.
+        let is_added = !self.initial_partitions.contains(partition)
+            || committed
+                .iter()
+                .any(|(other, offset)| other.topic == partition.topic && offset.is_some());
+        (!is_added && !self.args.from_beginning).then_some(StartAt::End)
     }
 
     fn on_consumer_event(&mut self, event: ConsumerEvent) -> Result<(), CommandError> {

@@ -3,6 +3,7 @@
 mod format;
 mod member;
 mod share;
+mod stdout;
 mod writer;
 
 use std::{
@@ -77,7 +78,7 @@ pub struct ConsumeArgs {
     /// A partition of each topic; repeatable [default: all]
     #[arg(short, long = "partition", value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partitions: Vec<i32>,
-    /// Start at the earliest offset instead of the end; with --group, only where there is no valid committed offset
+    /// Start at the earliest offset instead of the end; with --group, only where the group has no committed offset
     #[arg(long)]
     from_beginning: bool,
     /// Start at this offset, or at `earliest` or `latest`
@@ -202,6 +203,8 @@ impl ConsumeArgs {
             None => 500,
         };
         let offset_reset = match self.start() {
+            // Any other reset could skip records that the group has not read.
+            _ if self.group.is_some() => OffsetReset::Earliest,
             StartAt::End => OffsetReset::Latest,
             StartAt::Beginning | StartAt::Timestamp(_) => OffsetReset::Earliest,
             StartAt::Offset(_) => OffsetReset::None,
@@ -250,7 +253,7 @@ pub async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
     };
     args.console.client.apply(&mut client);
     if let Some(group) = &args.group {
-        return member::run(args, group, client).await;
+        return member::run(args, group, client, reading).await;
     }
     if let Some(group) = &args.share_group {
         return share::run(args, group, client).await;

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::{self, BufWriter, Write as _},
+    io,
     process::ExitCode,
     time::Duration,
 };
@@ -25,7 +25,7 @@ use seedlog_core::{
 };
 use tokio::time::{self, Instant};
 
-use super::{ConsumeArgs, format::Format};
+use super::{ConsumeArgs, format::Format, stdout::Stdout};
 use crate::{
     bootstrap::{CommandError, Session, unexpected},
     extended_session::{ExtendedSession, check, wire},
@@ -59,6 +59,7 @@ struct Member<'a> {
     group: &'a str,
     id: String,
     format: Format,
+    stdout: Stdout,
     brokers: ExtendedSession<'a>,
     metadata: Session<'a>,
     /// `None` while it is stale.
@@ -84,6 +85,7 @@ pub(super) async fn run(
         group,
         id: Uuid::from_random(id).to_string(),
         format: args.format.format(&args.bootstrap)?,
+        stdout: Stdout::open()?,
         brokers: ExtendedSession::for_records(&args.bootstrap, client),
         metadata: args.bootstrap.session()?,
         cluster: None,
@@ -354,7 +356,6 @@ impl Member<'_> {
         response: &ShareFetchResponseData,
         session: &mut ShareSession,
     ) -> Result<(), CommandError> {
-        let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
         let mut result = Ok(());
         for (topic, data) in response.responses.iter().flat_map(|topic| {
             topic
@@ -372,17 +373,7 @@ impl Member<'_> {
             let batches = ConsumedBatch::acquired(&name, data, &self.args.consumer_config());
             let batches = batches
                 .map_err(|fault| io::Error::other(format!("cannot read {name}: {fault}")))?;
-            for batch in &batches {
-                batch
-                    .records
-                    .iter()
-                    .try_for_each(|record| self.format.write(&mut out, batch, record))?;
-            }
-            out.flush()?;
-            self.written += batches
-                .iter()
-                .map(|batch| batch.records.len() as u64)
-                .sum::<u64>();
+            self.print(&batches)?;
             let accepted = data
                 .acquired_records
                 .iter()
@@ -395,6 +386,23 @@ impl Member<'_> {
             session.accepted.insert(partition, accepted.collect());
         }
         Ok(result.map_err(RequestError::from)?)
+    }
+
+    fn print(&mut self, batches: &[ConsumedBatch]) -> io::Result<()> {
+        let (mut bytes, mut count) = (Vec::new(), self.written);
+        for batch in batches {
+            for record in &batch.records {
+                self.format.write(&mut bytes, batch, record)?;
+                count += 1;
+                if self.stdout.is_write_due(bytes.len(), count) {
+                    self.stdout.write(&bytes)?;
+                    bytes.clear();
+                }
+            }
+        }
+        self.stdout.write(&bytes)?;
+        self.written = count;
+        Ok(())
     }
 
     /// Accepts what was written and leaves the group. If that fails, the locks and the member's session expire.

@@ -2,7 +2,8 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    io::{self, Write as _},
+    io,
+    sync::Arc,
 };
 
 use seedlog_core::{
@@ -11,10 +12,7 @@ use seedlog_core::{
 };
 use tokio::task::{self, JoinHandle};
 
-use super::format::Format;
-
-/// Offsets advance once per chunk, so this bounds the output that is repeated after an interrupted write.
-const CHUNK_BYTES: usize = 32 << 10;
+use super::{format::Format, stdout::Stdout};
 
 /// No further batch is taken while this many chunks are queued.
 const CHUNKS_MAX: usize = 4;
@@ -27,8 +25,8 @@ struct Chunk {
     offsets: BTreeMap<TopicPartition, Offset>,
 }
 
-#[derive(Default)]
 pub(super) struct Writer {
+    stdout: Arc<Stdout>,
     queue: VecDeque<Chunk>,
     writing: Option<JoinHandle<io::Result<Chunk>>>,
     /// Records that are queued, being written or written.
@@ -37,6 +35,16 @@ pub(super) struct Writer {
 }
 
 impl Writer {
+    pub(super) fn new() -> io::Result<Self> {
+        Ok(Self {
+            stdout: Arc::new(Stdout::open()?),
+            queue: VecDeque::new(),
+            writing: None,
+            accepted: 0,
+            written: 0,
+        })
+    }
+
     pub(super) fn push(
         &mut self,
         format: &Format,
@@ -59,11 +67,8 @@ impl Writer {
     }
 
     fn open_chunk(&mut self) -> &mut Chunk {
-        if self
-            .queue
-            .back()
-            .is_none_or(|chunk| chunk.bytes.len() >= CHUNK_BYTES)
-        {
+        let has_room = |chunk: &Chunk| !self.stdout.is_write_due(chunk.bytes.len(), self.accepted);
+        if !self.queue.back().is_some_and(has_room) {
             self.queue.push_back(Chunk::default());
         }
         self.queue.back_mut().expect("a chunk was just added")
@@ -86,11 +91,8 @@ impl Writer {
     pub(super) async fn write_next(&mut self) -> io::Result<BTreeMap<TopicPartition, Offset>> {
         let writing = self.writing.get_or_insert_with(|| {
             let chunk = self.queue.pop_front().unwrap_or_default();
-            task::spawn_blocking(move || {
-                let mut out = io::stdout().lock();
-                out.write_all(&chunk.bytes)?;
-                out.flush().map(|()| chunk)
-            })
+            let stdout = Arc::clone(&self.stdout);
+            task::spawn_blocking(move || stdout.write(&chunk.bytes).map(|()| chunk))
         });
         let result = writing.await;
         self.writing = None;
