@@ -78,8 +78,8 @@ class Cluster:
 
     def _run_at(self, servers: str, *arguments: str, stdin: str = "") -> str:
         command = [str(binary()), *arguments, f"--bootstrap-server={servers}"]
-        # That file holds the credentials for another cluster.
-        environment = {name: value for name, value in os.environ.items() if name != "SEEDLOG_COMMAND_CONFIG"}
+        # These name the credentials and the registry of another cluster.
+        environment = {name: value for name, value in os.environ.items() if name not in ("SEEDLOG_COMMAND_CONFIG", "SCHEMA_REGISTRY_URL")}
         if self._process.schema_registry_url is not None:
             environment["SCHEMA_REGISTRY_URL"] = self._process.schema_registry_url
         try:

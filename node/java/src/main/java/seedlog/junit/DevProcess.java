@@ -112,8 +112,9 @@ final class DevProcess {
         String name = "seedlog " + String.join(" ", arguments);
         ProcessBuilder command = SeedlogBinary.command(arguments);
         command.command().add("--bootstrap-server=" + servers);
-        // That file holds the credentials for another cluster.
+        // These name the credentials and the registry of another cluster.
         command.environment().remove("SEEDLOG_COMMAND_CONFIG");
+        command.environment().remove("SCHEMA_REGISTRY_URL");
         if (schemaRegistryUrl != null) {
             command.environment().put("SCHEMA_REGISTRY_URL", schemaRegistryUrl);
         }
