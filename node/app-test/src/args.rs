@@ -139,8 +139,9 @@ pub(crate) struct Workload {
     /// Create this topic, and look for the ids in it; A,B means either topic, and a repeated --output means each
     #[arg(long = "output", id = "output", value_name = "TOPIC", value_parser = topics, help_heading = FIRST)]
     pub(crate) outputs: Vec<Topics>,
-    /// The application's guarantee; with --output, how often each input id must be there
+    /// The application's guarantee; with --output, how often each input id must be there [default with --output: at-least-once]
     #[arg(long, value_name = "GUARANTEE", help_heading = FIRST)]
+    #[arg(default_value_if("output", ArgPredicate::IsPresent, "at-least-once"))]
     pub(crate) expect: Option<Guarantee>,
     /// The records of each key must reach the output in their order
     #[arg(long, requires_all = ["input", "output"], help_heading = INPUT)]
@@ -277,10 +278,10 @@ impl TestArgs {
             .any(|topic| it.output_topics().contains(topic))
         {
             Err("--input and --output must be different topics")
-        } else if it.expect.is_some() && !it.outputs.is_empty() && !it.is_fed() {
-            Err("--expect with --output needs --input or --feed")
         } else if it.has_registry() && it.all_topics().any(|topic| topic == registry::TOPIC) {
             Err("the topic _schemas belongs to the schema registry")
+        } else if !it.outputs.is_empty() && !it.is_fed() {
+            Err("--output needs --input or --feed; without an input, name the topic with --topic")
         } else if self.listen.is_some() && self.instances > 1 {
             Err("--listen needs --instances 1, because their addresses tell instances apart")
         } else if self.sasl.is_some() && self.login().is_none() {
@@ -301,12 +302,9 @@ impl TestArgs {
             Err(
                 "--backlog sets the size of the fault long-backlog, which --only or --skip leaves out",
             )
-        } else if !it.bad_input.is_empty()
-            && self.check.is_none()
-            && (it.expect.is_none() || it.outputs.is_empty())
-        {
+        } else if !it.bad_input.is_empty() && self.check.is_none() && it.outputs.is_empty() {
             Err(
-                "--bad-input needs --expect with --output, or --check, to see whether the good records get through",
+                "--bad-input needs --output or --check, to see whether the good records get through",
             )
         } else {
             Ok(())

@@ -111,7 +111,7 @@ pub(crate) async fn start(
 }
 
 fn sasl_settings((user, password): (&str, &str), listeners: u16) -> Vec<(String, String)> {
-    let [user, password] = [user, password].map(|it| it.replace('\\', r"\\").replace('"', r#"\""#));
+    let [user, password] = [user, password].map(jaas_escaped);
     let jaas = format!(
         r#"org.apache.kafka.common.security.plain.PlainLoginModule required "user_{user}"="{password}";"#
     );
@@ -129,6 +129,20 @@ fn sasl_settings((user, password): (&str, &str), listeners: u16) -> Vec<(String,
     }
     settings.push(("listener.security.protocol.map".to_owned(), protocols));
     settings
+}
+
+/// Returns the text of a --command-config file for this login.
+pub(crate) fn command_config((user, password): (&str, &str)) -> String {
+    // A properties file has escapes of its own.
+    let [user, password] = [user, password].map(|it| jaas_escaped(it).replace('\\', r"\\"));
+    format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
+         sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{user}\" password=\"{password}\";\n"
+    )
+}
+
+fn jaas_escaped(text: &str) -> String {
+    text.replace('\\', r"\\").replace('"', r#"\""#)
 }
 
 pub(crate) fn bootstrap(cluster: &Cluster) -> Bootstrap {

@@ -11,9 +11,14 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
-use seedlog_commands::schema::URL_VARIABLE;
+use seedlog_commands::{
+    bootstrap::{CONFIG_VARIABLE, SERVER_VARIABLE},
+    schema::{TEST_DIR_VARIABLE, URL_VARIABLE},
+};
+use tempfile::NamedTempFile;
 
 use super::TestArgs;
+use crate::brokers;
 
 const RESTART_DELAY: Duration = Duration::from_millis(200);
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -233,6 +238,8 @@ pub(crate) fn tail(path: &Path) -> Vec<String> {
 #[derive(Debug)]
 pub(crate) struct Directory {
     root: tempfile::TempDir,
+    /// The login of --sasl. It is never kept, because kept directories end up among CI artifacts.
+    command_config: Option<NamedTempFile>,
     /// By instance, if there is a schema registry.
     pub(crate) registry_urls: Vec<String>,
     /// The instance, the name and the address of each --proxy.
@@ -242,9 +249,15 @@ pub(crate) struct Directory {
 impl Directory {
     const SCRATCH: &str = "scratch";
 
-    pub(crate) fn create() -> io::Result<Self> {
+    pub(crate) fn create(args: &TestArgs) -> io::Result<Self> {
+        let root = tempfile::TempDir::with_prefix("seedlog-test-")?;
+        let command_config = args.login().map(|login| {
+            let file = NamedTempFile::with_suffix_in(".properties", &root)?;
+            fs::write(&file, brokers::command_config(login)).map(|()| file)
+        });
         let directory = Self {
-            root: tempfile::TempDir::with_prefix("seedlog-test-")?,
+            command_config: command_config.transpose()?,
+            root,
             registry_urls: Vec::new(),
             proxies: Vec::new(),
         };
@@ -275,8 +288,17 @@ impl Directory {
         })
     }
 
+    /// The caller's shell may name a real cluster, its login and its registry. No command of the run inherits those.
     fn set_environment(&self, command: &mut Command, instance: u16, bootstrap: &str) {
         command
+            .env_remove(CONFIG_VARIABLE)
+            .env_remove(URL_VARIABLE)
+            .env(SERVER_VARIABLE, bootstrap)
+            .envs(
+                self.command_config
+                    .iter()
+                    .map(|it| (CONFIG_VARIABLE, it.path())),
+            )
             .env("SEEDLOG_INSTANCE", instance.to_string())
             .env("KAFKA_BOOTSTRAP_SERVERS", bootstrap)
             .envs(
@@ -285,7 +307,7 @@ impl Directory {
                     .map(|it| (URL_VARIABLE, it)),
             )
             .envs(self.proxy_variables(instance))
-            .env("SEEDLOG_TEST_DIR", self.join(Self::SCRATCH));
+            .env(TEST_DIR_VARIABLE, self.join(Self::SCRATCH));
     }
 
     pub(crate) fn keep(self) -> PathBuf {

@@ -4,17 +4,20 @@ mod activity;
 mod args;
 mod backlog;
 mod brokers;
+mod doubts;
 mod early_commits;
 mod exercised;
 mod feeder;
 mod history;
 mod incarnation;
+mod input_ids;
 mod instances;
 mod judge;
 mod limits;
 mod logs;
 mod machine;
 mod options;
+mod overtakes;
 mod plan;
 mod proxy;
 mod recorder;
@@ -53,10 +56,6 @@ const INTERRUPTED: u8 = 130;
 /// Runs the test. Like all of this crate, it is only for the `seedlog` binary.
 #[doc(hidden)]
 pub fn run(args: &TestArgs) -> ExitCode {
-    if let Err(error) = args.validate() {
-        print_error(error);
-        return ExitCode::from(NO_VERDICT);
-    }
     if std::env::var_os("SEEDLOG_LOG").is_some() {
         logging::start();
     }
@@ -75,12 +74,15 @@ pub fn run(args: &TestArgs) -> ExitCode {
 }
 
 async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
-    // A bad path must not cost a whole run, and an interrupted run must not leave an old verdict.
+    // A bad path must not cost a whole run, and neither an interrupted run nor an invalid option may leave an old verdict.
     args.reports
         .junit
         .iter()
         .chain(&args.reports.html)
         .try_for_each(|path| write(path, ""))?;
+    args.validate()
+        .map_err(|error| CommandError::Message(error.into()))?;
+
     let seed = args.search.seed.map_or_else(
         || sys::random().map(|bytes| u32::from_ne_bytes(bytes).into()),
         Ok,

@@ -79,6 +79,8 @@ pub(crate) fn choose(
     let is_requested = |it: &Entry| args.faults.backlog.is_some() && it.is(Incident::LongBacklog);
     entries.retain(|it| match (args.search.quick, earlier.is_new()) {
         _ if is_requested(it) => true,
+        // It is in the table only once the application has given a reason for it.
+        _ if it.is(Incident::KillAtEarlyCommit) => true,
         (true, true) => it.priority <= Priority::Medium && fits(it),
         (false, true) => it.priority <= Priority::Usual || fits(it),
         (_, false) => fits(it),

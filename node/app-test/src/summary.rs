@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{
     TestArgs,
-    args::{Guarantee, Workload},
+    args::Guarantee,
     report::{FaultReport, RunReport},
     table::{Incident, Kind, Outcome},
 };
@@ -21,10 +21,6 @@ pub(crate) fn lines(args: &TestArgs, runs: &[RunReport]) -> [String; 3] {
     ]
 }
 
-const fn compares_ids(workload: &Workload) -> bool {
-    workload.expect.is_some() && !workload.outputs.is_empty()
-}
-
 fn held(args: &TestArgs, ids: usize) -> String {
     let workload = &args.workload;
     let how_often = match workload.expect {
@@ -32,7 +28,7 @@ fn held(args: &TestArgs, ids: usize) -> String {
         _ => "at least once",
     };
     let mut parts = Vec::new();
-    if compares_ids(workload) {
+    if !workload.outputs.is_empty() {
         parts.push(format!(
             "all {ids} input records reached the output {how_often}"
         ));
@@ -131,23 +127,13 @@ const fn kind_of(fault: &FaultReport) -> Option<&'static str> {
     })
 }
 
-/// Begins with the gravest reason not to rely on the run.
+/// A reason not to merge never appears here: it makes the run inconclusive.
 fn next_step(args: &TestArgs, runs: &[RunReport]) -> String {
     // The last run knows which faults all have left, but only one of them may have had the long backlog.
-    let (workload, search) = (&args.workload, &args.search);
+    let search = &args.search;
     let last = runs.last().expect("--runs is at least 1");
-    let mut text = if workload.is_fed() && !compares_ids(workload) && args.check.is_none() {
-        "do not merge on this alone: only --expect with --output, or --check, can find lost input."
-            .to_owned()
-    } else if let Some(limit) = runs.iter().find_map(|it| it.untried.exceeded_limit()) {
-        format!(
-            "look before you merge: under the backlog it exceeded its {} before it caught up, and a larger one may stop it.",
-            limit.name()
-        )
-    } else if runs.iter().any(|it| it.untried.was_machine_busy()) {
-        "repeat this on a quieter machine before you merge: it was too busy for the faults to strike as planned.".to_owned()
-    } else if !args.faults.only.is_empty() {
-        "run it without --only before you merge.".to_owned()
+    let mut text = if !args.faults.only.is_empty() {
+        "this covers the faults of --only. A run without --only tries the others.".to_owned()
     } else if last.untried.is_empty() {
         "enough to merge. Every fault was tried, so a longer run adds little.".to_owned()
     } else if search.duration.is_some() {

@@ -116,8 +116,18 @@ impl Untried {
         self.faults.is_empty()
     }
 
-    pub(crate) const fn was_machine_busy(&self) -> bool {
-        self.busy_percent.is_some() && !self.weaknesses.is_empty()
+    /// Describes how other programs have weakened the faults, if they have.
+    pub(crate) fn weakness_from_load(&self) -> Option<String> {
+        self.busy_percent.and_then(|_| self.weakness())
+    }
+
+    fn weakness(&self) -> Option<String> {
+        let reason = self.busy_percent.map_or_else(
+            || "the application is slow".to_owned(),
+            |it| format!("other programs kept the machine {it} % busy"),
+        );
+        (!self.weaknesses.is_empty())
+            .then(|| format!("{reason}, so {}", self.weaknesses.join(", and ")))
     }
 
     pub(crate) const fn backlog(&self) -> Option<Need> {
@@ -146,16 +156,7 @@ impl Untried {
             lines.push("limit:  the application waited for longer than --patience, so its timeout is untested at".to_owned());
             lines.extend(wrapped("", &self.outlasted, " "));
         }
-        if !self.weaknesses.is_empty() {
-            let reason = self.busy_percent.map_or_else(
-                || "the application is slow".to_owned(),
-                |it| format!("other programs kept the machine {it} % busy"),
-            );
-            lines.push(format!(
-                "weaker: {reason}, so {}",
-                self.weaknesses.join(", and ")
-            ));
-        }
+        lines.extend(self.weakness().map(|it| format!("weaker: {it}")));
         lines
     }
 

@@ -27,6 +27,10 @@ use super::{
     output::{print_error, print_note},
 };
 
+/// The environment variable for `--bootstrap-server`.
+pub const SERVER_VARIABLE: &str = "SEEDLOG_BOOTSTRAP_SERVER";
+/// The environment variable for `--command-config`.
+pub const CONFIG_VARIABLE: &str = "SEEDLOG_COMMAND_CONFIG";
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 
 /// Where to find the cluster.
@@ -41,7 +45,7 @@ pub struct Bootstrap {
         short = 'b',
         long,
         value_name = "ADDRESS",
-        env = "SEEDLOG_BOOTSTRAP_SERVER",
+        env = SERVER_VARIABLE,
         hide_env_values = true,
         default_value = DEFAULT_SERVER,
         value_parser = servers
@@ -51,7 +55,7 @@ pub struct Bootstrap {
     #[arg(long, value_name = "MS")]
     pub timeout_ms: Option<u64>,
     /// A properties file with security.protocol and the ssl.* and sasl.* settings of Kafka's Java client
-    #[arg(long, value_name = "FILE", env = "SEEDLOG_COMMAND_CONFIG", hide_env_values = true, value_parser = command_config)]
+    #[arg(long, value_name = "FILE", env = CONFIG_VARIABLE, hide_env_values = true, value_parser = command_config)]
     command_config: Option<CommandConfig>,
 }
 
@@ -63,8 +67,7 @@ struct CommandConfig {
 
 fn command_config(path: &str) -> Result<CommandConfig, String> {
     // An empty variable counts as unset.
-    if path.is_empty() && std::env::var_os("SEEDLOG_COMMAND_CONFIG").is_some_and(|it| it.is_empty())
-    {
+    if path.is_empty() && std::env::var_os(CONFIG_VARIABLE).is_some_and(|it| it.is_empty()) {
         return Ok(CommandConfig::default());
     }
     let text =
@@ -108,9 +111,7 @@ pub struct Servers {
 }
 
 fn servers(text: &str) -> Result<Servers, String> {
-    if text.is_empty()
-        && std::env::var_os("SEEDLOG_BOOTSTRAP_SERVER").is_some_and(|it| it.is_empty())
-    {
+    if text.is_empty() && std::env::var_os(SERVER_VARIABLE).is_some_and(|it| it.is_empty()) {
         return servers(DEFAULT_SERVER);
     }
     let entries = text

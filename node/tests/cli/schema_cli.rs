@@ -278,13 +278,14 @@ fn no_registry_request_of_an_application_fails_under_broker_faults() {
     let application = r#"
         while :; do seedlog schema show in-value --timeout-ms 90000 2>> failures; sleep 0.1; done &
         seedlog consume in --from-beginning --decode -b {bootstrap} | seedlog produce out --schema in-value -b {bootstrap}"#;
-    let report = shell.json(&format!(
+    let mut test = shell.command(&format!(
         r#"seedlog test --json --seed 1 --instances 1 --input in --output out --expect at-least-once \
         --only broker-kill,broker-pause,broker-partition,broker-outage \
         --schema order.avsc --template '{{"id":"{{id}}"}}' --check 'seedlog schema list > subjects' -- sh -c '{application}'"#
     ));
-    let mut faults = report["runs"][0]["faults"].as_array().unwrap().iter();
-    assert!(faults.any(|it| it["kind"] == "broker-outage"), "{report}");
+    let run = seedlog_test_support::app_test::clean_run(&test.output().unwrap());
+    let mut faults = run["faults"].as_array().unwrap().iter();
+    assert!(faults.any(|it| it["kind"] == "broker-outage"), "{run}");
     assert_eq!(shell.ok("cat failures subjects"), "in-value");
 }
 

@@ -1,6 +1,6 @@
 //! `seedlog test`.
 
-use seedlog_test_support::app_test::{only_run, test};
+use seedlog_test_support::app_test::{clean_run, test};
 
 #[test]
 fn a_fault_at_produce_hits_the_only_instance_that_writes() {
@@ -8,13 +8,12 @@ fn a_fault_at_produce_hits_the_only_instance_that_writes() {
         let consume = "$SEEDLOG consume in --group g --from-beginning -b {bootstrap}";
         let produce = "$SEEDLOG produce -t out -b {bootstrap}";
         let output = test(
-            "--seed 1 --input in --topic out --only drop-produce-response --json",
+            "--seed 1 --input in --topic out --check true --only drop-produce-response --json",
             &format!(
                 "{consume} | if [ $SEEDLOG_INSTANCE = {writer} ]; then {produce}; else cat >/dev/null; fi"
             ),
         );
-        let run = only_run(&output);
-        assert_eq!(output.status.code(), Some(0), "{run}");
+        let run = clean_run(&output);
         assert_eq!(
             run["faults"][0]["detail"],
             format!("dropped the response to 1 Produce request of instance {writer}")

@@ -6,8 +6,8 @@ use std::{
 };
 
 use super::super::{
-    early_commits::InputIds,
     history::{Id, Partition},
+    input_ids::InputIds,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -67,7 +67,7 @@ impl Load {
     }
 
     pub(super) fn on_stored(&self, id: Id, partition: Partition, offset: i64) {
-        self.lock().ids.insert((partition, offset), id);
+        self.lock().ids.insert(id, partition, offset);
     }
 
     pub(super) fn on_fed(&self) {

@@ -1,6 +1,7 @@
 //! Writes the input in the background.
 
 mod command;
+mod follower;
 mod load;
 mod pace;
 mod records;
@@ -46,7 +47,15 @@ impl Feeder {
         let (source, task) = if let Some(command) = command {
             let feed = Feed::start(command, directory)
                 .map_err(|error| format!("cannot start --feed: {error}"))?;
-            (None, tokio::spawn(feed.run(pace, stopped, args.timeout())))
+            let feeding = feed.run(pace, stopped, args.timeout());
+            let following = follower::follow(client.clone(), args.workload.input_topics(), load);
+            let task = tokio::spawn(async move {
+                tokio::select! {
+                    accepted = feeding => accepted,
+                    Err(error) = following => Err(format!("cannot read what --feed wrote: {error}")),
+                }
+            });
+            (None, task)
         } else {
             let source = Source::new(client, &args.workload, template);
             (

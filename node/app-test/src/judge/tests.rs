@@ -4,10 +4,12 @@ use seedlog_core::sorted::SortedSet;
 
 use super::{
     super::{
-        early_commits::{InputIds, Watch, has_committed_early},
+        early_commits::{Watch, has_committed_early},
         history::{Commit, CommitKind, Content, Event, Fetch},
+        input_ids::InputIds,
         limits::Limit,
         logs::Stored,
+        overtakes::{Overtakes, has_parallel_workers},
         table::tests::entry_of_sink,
     },
     *,
@@ -783,23 +785,73 @@ fn three_exits_in_a_backlog_explain_a_stall() {
     }
 }
 
+fn input_ids() -> InputIds {
+    let mut input = InputIds::default();
+    (0..4).for_each(|id| input.insert(Id(id), partition("in"), id.into()));
+    input
+}
+
+#[test]
+fn only_the_first_output_of_a_record_can_be_overtaken() {
+    let (input, mut overtakes) = (input_ids(), Overtakes::default());
+    let case = Case::new(Producer::Idempotent)
+        .commit(1, CommitKind::Plain)
+        .write(&[0, 2, 0]);
+    let is_overtaken = [0, 1, 3].map(|id| {
+        let request = Case::new(Producer::Idempotent)
+            .send(id, None)
+            .history
+            .writes;
+        overtakes.has_overtaken_record(&case.history, &input, &request)
+    });
+    assert_eq!(is_overtaken, [false, true, false]);
+
+    assert!(!has_parallel_workers(&case.history, &input));
+    assert!(has_parallel_workers(&case.write(&[1]).history, &input));
+}
+
 #[test]
 fn a_commit_is_early_if_it_passes_a_record_that_is_sent_later() {
-    let input: InputIds = (0..4)
-        .map(|id| ((partition("in"), i64::from(id)), Id(id)))
-        .collect();
+    let input = input_ids();
     let mut case = Case::new(Producer::Idempotent)
         .fetch(0..4, true)
-        .write(&[0, 2]);
-    let mut watch = Watch::new(&case.history);
-    case = case.commit(3, CommitKind::Plain);
+        .write(&[0, 2])
+        .commit(3, CommitKind::Plain);
     case.input().commits[0].at = Duration::from_millis(1500);
-    assert_eq!(watch.look(&case.history, &input), Some((1, Id(1))));
-    assert_eq!(watch.look(&case.history, &input), None);
-
     assert!(!has_committed_early(&case.history, &input), "it may filter");
     case = case.write(&[1]);
     assert!(has_committed_early(&case.history, &input));
     case.input().commits[0].kind = CommitKind::Transactional;
     assert!(!has_committed_early(&case.history, &input));
+}
+
+#[test]
+fn a_gap_is_closed_by_its_output_and_by_a_lower_commit() {
+    let input = input_ids();
+    let mut case = Case::new(Producer::Idempotent).write(&[0, 2]);
+    let mut watch = Watch::new(&case.history, &input, Duration::ZERO);
+    case = case.commit(3, CommitKind::Plain);
+    let gap = watch.look(&case.history, &input).unwrap();
+    assert_eq!((gap.instance, gap.id), (1, Id(1)));
+
+    case = case.commit(1, CommitKind::Plain);
+    assert!(!watch.is_open(&case.history, &gap));
+    assert!(watch.look(&case.history, &input).is_none());
+    case = case.commit(3, CommitKind::Plain);
+    assert!(watch.is_open(&case.history, &gap));
+    case = case.write(&[1]);
+    assert!(!watch.is_open(&case.history, &gap));
+}
+
+#[test]
+fn behind_a_filter_only_a_held_output_proves_a_gap() {
+    let input = input_ids();
+    let mut case = Case::new(Producer::Idempotent).commit(1, CommitKind::Plain);
+    let mut watch = Watch::new(&case.history, &input, Duration::from_secs(5));
+    case = case.commit(4, CommitKind::Plain);
+    assert!(watch.look(&case.history, &input).is_none());
+
+    case = case.send(2, None);
+    case.history.held.append(&mut case.history.writes);
+    assert_eq!(watch.look(&case.history, &input).unwrap().id, Id(2));
 }

@@ -25,9 +25,11 @@ use seedlog_server::faults::{Observer, OnResponse};
 
 use super::{
     brokers,
+    feeder::Load,
     history::{Commit, Content, Event, Fetch, History, IN_FLIGHT, Partition, Producer, Write},
     incarnation::Incarnation,
     judge::Library,
+    overtakes::Overtakes,
 };
 
 /// The verdict needs the history and the records in memory.
@@ -51,6 +53,8 @@ struct State {
     open_commits: SortedMap<i64, Vec<Duration>>,
     events: usize,
     record_bytes: usize,
+    /// While it is set, the faults hit only those Produce requests that have an overtaken record.
+    aim: Option<(Overtakes, Load)>,
 }
 
 /// The sender and the receiver of a request.
@@ -167,6 +171,23 @@ impl Recorder {
         let mut state = self.lock();
         state.history.events.push((self.now(), instance, event));
         state.events += 1;
+    }
+
+    /// Aims the faults at the output of records of this input that later ones have overtaken, or ends that.
+    pub(crate) fn aim_at_overtaken(&self, input: Option<Load>) {
+        self.lock().aim = input.map(|it| (Overtakes::default(), it));
+    }
+
+    /// Returns the writes of a Produce request without adding them to the history.
+    fn peek_writes(&self, broker: i32, listener: u16, frame: &Bytes) -> Option<Vec<Write>> {
+        let (origin, _, RequestBody::Produce(request)) = self.decode(broker, listener, frame)?
+        else {
+            return None;
+        };
+        let state = &mut *self.lock();
+        let first = state.history.writes.len();
+        self.add_writes(state, origin, &request);
+        Some(state.history.writes.split_off(first))
     }
 
     fn decode(
@@ -453,18 +474,22 @@ impl Observer for Recorder {
         })
     }
 
-    fn on_held(&self, broker: i32, listener: u16, frame: &Bytes) {
-        if let Some((origin, _, RequestBody::Produce(request))) =
-            self.decode(broker, listener, frame)
-        {
-            let state = &mut *self.lock();
-            let first = state.history.writes.len();
-            self.add_writes(state, origin, &request);
-            state
-                .history
-                .held
-                .extend(state.history.writes.drain(first..));
+    fn spares(&self, broker: i32, listener: u16, frame: &Bytes) -> bool {
+        if self.lock().aim.is_none() {
+            return false;
         }
+        let Some(writes) = self.peek_writes(broker, listener, frame) else {
+            return false;
+        };
+        let State { aim, history, .. } = &mut *self.lock();
+        aim.as_mut().is_some_and(|(overtakes, load)| {
+            !load.with_ids(|input| overtakes.has_overtaken_record(history, input, &writes))
+        })
+    }
+
+    fn on_held(&self, broker: i32, listener: u16, frame: &Bytes) {
+        let writes = self.peek_writes(broker, listener, frame);
+        self.lock().history.held.extend(writes.unwrap_or_default());
     }
 
     fn on_connected(&self, listener: u16) -> Option<Arc<()>> {

@@ -45,7 +45,7 @@ use super::{
     template::Template,
     timing::Timing,
 };
-use crate::brokers;
+use crate::{brokers, doubts};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The longest time without a line of progress.
@@ -98,6 +98,14 @@ pub(crate) async fn run(args: &TestArgs, seed: u64, earlier: &Coverage) -> Resul
         feeder.abort();
     }
     let (seconds, (coverage, untried)) = (run.now(), run.coverage(earlier));
+    let doubt = run
+        .recorder
+        .read(|history| doubts::against_merging(args, history, &untried));
+    let outcome = outcome.and_then(|judged| match doubt {
+        Some(reason) if judged.findings.is_empty() => Err(reason),
+        _ => Ok(judged),
+    });
+
     let Run {
         recorder,
         instances,
@@ -146,7 +154,7 @@ pub(crate) async fn run(args: &TestArgs, seed: u64, earlier: &Coverage) -> Resul
 
 impl<'a> Run<'a> {
     async fn set_up(args: &'a TestArgs) -> std::result::Result<Self, Box<dyn std::error::Error>> {
-        let (recorder, mut directory) = (Arc::new(Recorder::new()), Directory::create()?);
+        let (recorder, mut directory) = (Arc::new(Recorder::new()), Directory::create(args)?);
         let cluster =
             brokers::start(args, Arc::clone(&recorder), &directory.join("recordings")).await?;
         let mut tasks = JoinSet::new();

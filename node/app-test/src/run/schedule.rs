@@ -39,14 +39,8 @@ impl Run<'_> {
             }
             estimate.add(next, self.now() - began);
         }
-        let missed = self.faults.extract_if(.., |it| {
-            it.is_required && !it.has_fired && it.entry != FIRST_KILL
-        });
-        for fault in Vec::from_iter(missed) {
-            self.progress(format_args!("trying again: {}", fault.entry.name));
-            if !self.inject(&fault.entry, seed, true).await? {
-                return Ok(false);
-            }
+        if !self.retry_missed(seed, earlier).await? {
+            return Ok(false);
         }
         let table = self.table();
         for skipped in &self.args.faults.skip {
@@ -61,6 +55,35 @@ impl Run<'_> {
             }
         }
         self.await_recovery(true).await
+    }
+
+    /// Gives each required fault that has not fired a longer try. Returns whether the application recovered from each.
+    async fn retry_missed(&mut self, seed: u64, earlier: &Coverage) -> Result<bool> {
+        // The first early commit may have come after the try of its kill.
+        let owed = self.owed_early_kill(earlier);
+        self.faults
+            .retain(|it| owed.as_ref().is_none_or(|kill| it.entry.name != kill.name));
+        let missed = self.faults.extract_if(.., |it| {
+            it.is_required && !it.has_fired && it.entry != FIRST_KILL
+        });
+
+        for entry in Vec::from_iter(missed.map(|it| it.entry).chain(owed)) {
+            self.progress(format_args!("trying again: {}", entry.name));
+            if !self.inject(&entry, seed, true).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the kill at an early commit, if the run has seen such a commit and cannot pass yet.
+    fn owed_early_kill(&self, earlier: &Coverage) -> Option<Entry> {
+        let mut table = self.table().into_iter();
+        let kill = table.find(|it| it.is(Incident::KillAtEarlyCommit) && it.is_required)?;
+        let mut tries = self.faults.iter().filter(|it| it.entry.name == kill.name);
+        let has_fired = earlier.has_fired(&kill.name) || tries.any(|it| it.has_fired);
+        let is_wanted = self.args.faults.only.is_empty() && !self.args.skips(&kill);
+        (is_wanted && !has_fired).then_some(kill)
     }
 
     /// Starts the application. There is only one first commit, so its fault is part of the start.
@@ -193,6 +216,11 @@ impl Run<'_> {
             return Err(format!(
                 "{} {}; {remedy}, raise --timeout, or pass --skip {names}",
                 first.entry.name, first.detail
+            ));
+        }
+        if let Some(Entry { name, .. }) = self.owed_early_kill(earlier) {
+            return Err(format!(
+                "a commit passed a record whose output came later, too late in the run for a kill in such a gap; repeat the run, or try --only {name}"
             ));
         }
         let fired = Vec::from_iter(

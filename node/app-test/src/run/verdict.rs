@@ -57,13 +57,6 @@ impl Run<'_> {
         if self.args.check.is_some() {
             totals += "; --check passed";
         }
-        if workload.is_fed() && self.args.check.is_none() {
-            totals += match (workload.expect, workload.outputs.is_empty()) {
-                (Some(_), false) => "",
-                (Some(_), true) => "; only --output or --check can find lost input",
-                (None, _) => "; only --expect with --output, or --check, can find lost input",
-            };
-        }
         for topic in workload
             .output_topics()
             .iter()

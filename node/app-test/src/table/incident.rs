@@ -59,7 +59,9 @@ impl Incident {
             Self::KillBeforeFirstCommit => false,
             Self::KillUnderBacklog => workload.is_fed(),
             Self::KillAtEarlyCommit => {
-                app.commits_early || !args.faults.only.is_empty() && !workload.inputs.is_empty()
+                app.commits_early
+                    || app.has_parallel_workers
+                    || !args.faults.only.is_empty() && !workload.inputs.is_empty()
             }
             // Without a write or a commit, nothing shows when the application has caught up.
             Self::LongBacklog => {

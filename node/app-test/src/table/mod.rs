@@ -114,6 +114,14 @@ impl Entry {
 pub(crate) fn build(app: &Profile, args: &TestArgs) -> Vec<Entry> {
     let incidents = Incident::ALL.into_iter().filter(|it| it.applies(app, args));
     let mut entries = Vec::from_iter(incidents.map(Entry::of_incident));
+    // A correct worker pool has no early commit at which the kill could fire.
+    if let Some(kill) = entries
+        .iter_mut()
+        .find(|it| it.is(Incident::KillAtEarlyCommit))
+    {
+        kill.is_required = app.commits_early;
+    }
+
     for call in app.calls() {
         for outcome in Outcome::ALL {
             for (is_long, has_backlog) in

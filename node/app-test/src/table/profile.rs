@@ -7,8 +7,10 @@ use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
 use super::{
     super::{
         TestArgs,
-        early_commits::{InputIds, has_committed_early},
+        early_commits::has_committed_early,
         history::{History, Producer},
+        input_ids::InputIds,
+        overtakes::has_parallel_workers,
         timing::Timing,
     },
     Call, ProxyStep, Role, Selector,
@@ -31,6 +33,8 @@ pub(crate) struct Profile {
     pub(super) shows_progress: bool,
     /// It has committed past a record whose output came later.
     pub(super) commits_early: bool,
+    /// It may do so once an output is slow.
+    pub(super) has_parallel_workers: bool,
     /// The API that commits its offsets.
     pub(super) commit: Option<&'static str>,
     pub(super) apis: SortedSet<&'static str>,
@@ -63,6 +67,7 @@ impl Profile {
             uses_groups: history.uses_groups,
             shows_progress: history.shows_progress(),
             commits_early: has_committed_early(history, input),
+            has_parallel_workers: has_parallel_workers(history, input),
             commit,
             apis: history.apis.clone(),
             steps,

@@ -24,6 +24,8 @@ use super::{
 };
 
 pub const URL_VARIABLE: &str = "SCHEMA_REGISTRY_URL";
+/// `seedlog test` sets it for each command of a run.
+pub const TEST_DIR_VARIABLE: &str = "SEEDLOG_TEST_DIR";
 const DEFAULT_URL: &str = "http://localhost:8081";
 
 #[derive(Debug, Subcommand)]
@@ -64,7 +66,15 @@ impl RegistryArgs {
         let settings = bootstrap.registry_settings();
         // An empty variable counts as unset.
         let urls = self.schema_registry.as_deref().filter(|it| !it.is_empty());
-        let urls = urls.or_else(|| settings.url()).unwrap_or(DEFAULT_URL);
+        let urls = urls.or_else(|| settings.url());
+        // The registry at the default address is not the run's, and may be in real use.
+        if urls.is_none() && std::env::var_os(TEST_DIR_VARIABLE).is_some() {
+            return Err(CommandError::Message(
+                "this run of `seedlog test` has no schema registry; pass --schema-registry to `seedlog test`".into(),
+            ));
+        }
+
+        let urls = urls.unwrap_or(DEFAULT_URL);
         let timeout = Duration::from_millis(bootstrap.effective_timeout_ms());
         Ok(RegistryClient::new(urls, &settings, timeout)?)
     }

@@ -118,14 +118,18 @@ impl Injector {
         let Some(header) = Header::of_client(frame).filter(|_| !id.is_dialled()) else {
             return true;
         };
-        let hit = self.registry.on_message(&Message {
+        let message = Message {
             broker: self.id,
             listener: connection.endpoint,
             api: header.api,
             client_id: header.client_id,
             topics: &topics,
             is_response: false,
-        });
+        };
+        let hit = match &self.observer {
+            Some(observer) if observer.spares(self.id, connection.endpoint, frame) => None,
+            _ => self.registry.on_message(&message),
+        };
         match hit {
             Some((fault, action)) if action.is_hold() => {
                 connection.inbound.push_back(frame.clone());

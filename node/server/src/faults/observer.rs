@@ -11,6 +11,11 @@ pub trait Observer: Debug + Send + Sync {
     fn on_request(self: Arc<Self>, broker: i32, listener: u16, frame: &Bytes)
     -> Option<OnResponse>;
 
+    /// Returns whether the faults must let a request pass. This aims them by its content.
+    fn spares(&self, _broker: i32, _listener: u16, _frame: &Bytes) -> bool {
+        false
+    }
+
     /// Takes a request that a fault holds. If it is delivered later, `on_request` follows.
     fn on_held(&self, _broker: i32, _listener: u16, _frame: &Bytes) {}
 

@@ -102,6 +102,7 @@ EXPLAINED = {
 }
 # Applications after public bug reports, and their options.
 REPORTED: dict[str, str] = json.loads((HERE / "reported.json").read_text())
+POOL = f'{COPIES} -- "$CLIENTS/go-pipeline" worker-pool'
 SHRUNK = ["rare-path", "two-steps", "out-of-order"]
 CORRECT = [*PROGRAMS["python"], "at-least-once"]
 STATUS = {"passed": 0, "violated": 1, "inconclusive": 2}
@@ -111,6 +112,8 @@ Report = dict[str, Any]
 Case = Callable[[Path], None]
 # For each buggy form, whether seed 1 found the bug.
 first_seed: dict[Path, bool] = {}
+# The cases with a run that other programs, such as the other cases, left inconclusive.
+crowded: set[str] = set()
 
 
 @contextmanager
@@ -174,6 +177,8 @@ def report_of(work: Path, command: list[str], seed: int, **environment: str) -> 
     report: Report = json.loads(output)
     for run in report["runs"]:
         say(f"  {run['seconds']:4.0f} s  {work.name}, seed {run['seed']}: {run['verdict']} {' '.join(causes(run))}")
+        if "too busy" in (run["reason"] or ""):
+            crowded.add(work.name)
     assert process.returncode == STATUS[report["verdict"]], f"{report['verdict']} with exit status {process.returncode}"
     return report
 
@@ -288,7 +293,29 @@ def early_commit_gets_its_kill(work: Path) -> None:
     expect(judge_script(work, script, 1, is_buggy=True), "violated", "commit-past-unfinished")
 
 
+def pool_is_caught(seed: int, work: Path) -> None:
+    expect(judge_script(work, f"seedlog test --settle 10 {POOL}", seed, is_buggy=True), "violated", "commit-past-unfinished")
+
+
+def pool_is_caught_behind_feed(work: Path) -> None:
+    feed = """--feed '{ tee /dev/fd/3 | seedlog produce in; } 3>&1'"""
+    report = judge_script(work, f"seedlog test --only kill-at-early-commit --rate 10 --settle 10 {feed} {POOL}", 1, is_buggy=True)
+    expect(report, "violated", "commit-past-unfinished")
+
+
+def pool_passes(seed: int, work: Path) -> None:
+    expect(judge_script(work, f"seedlog test {POOL}", seed, is_buggy=False), "passed")
+
+
+def outbox_survives_a_kill_in_the_gap(seed: int, work: Path) -> None:
+    report = judge_script(work, f"seedlog test --quick {AIMED['outbox'][0]}", seed, is_buggy=False)
+    expect(report, "passed")
+    assert any(fault["fired"] for fault in report["runs"][0]["faults"] if fault["name"] == "kill-at-early-commit"), report
+
+
 def pass_has_three_lines(work: Path) -> None:
+    # Its text is not parsed, so any failure may be due to the load.
+    crowded.add(work.name)
     command = [SEEDLOG, "test", *AT_LEAST_ONCE, "--only", "long-backlog", "--backlog", "3000"]
     held, under, advice = succeeds(work, [*command, "--", *CORRECT]).splitlines()
     assert held.startswith("PASSED: all ") and under.endswith("a backlog of 3000 records") and "maximum poll interval of 300 s" in advice
@@ -417,6 +444,8 @@ def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
         for seed in range(1, min(seeds, 3) + 1):
             yield f"aimed-{name}-buggy-{seed}", partial(judge_aimed, name, seed, True)
             yield f"aimed-{name}-correct-{seed}", partial(judge_aimed, name, seed, False)
+    for seed in range(1, 6):
+        yield f"buggy-pool-{seed}", partial(pool_is_caught, seed)
     for name in EXPLAINED:
         yield f"explained-{name}", partial(is_explained, name)
     for name in REPORTED:
@@ -447,6 +476,7 @@ def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
     yield "command-explores", exploration_takes_new_seeds_until_one_fails
     yield "command-untried", later_runs_take_the_untried_faults
     yield "command-early-commit", early_commit_gets_its_kill
+    yield "command-early-commit-feed", pool_is_caught_behind_feed
     yield "command-three-lines", pass_has_three_lines
     yield "command-duplicates-in-check", duplicates_get_no_time
     yield "command-timeline", violation_in_junit_and_timeline
@@ -455,6 +485,8 @@ def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
             for language, program in PROGRAMS.items():
                 yield f"correct-{language}-{form}-{seed}", partial(passes, options, [*program, form], seed)
         yield f"correct-streams-{seed}", partial(passes, EXACTLY_ONCE, [*STREAMS, "exactly_once_v2"], seed)
+        yield f"correct-pool-{seed}", partial(pool_passes, seed)
+        yield f"correct-outbox-{seed}", partial(outbox_survives_a_kill_in_the_gap, seed)
         for shape in SHAPES:
             yield f"correct-shape-{shape}-{seed}", partial(shape_passes, shape, seed)
 
@@ -483,6 +515,10 @@ def main() -> None:
         parser.error("no case matches")
     with ThreadPoolExecutor(arguments.jobs) as pool:
         failed = [name for name, passed in zip(cases, pool.map(run_case, cases, cases.values())) if not passed]
+    for name in sorted(crowded.intersection(failed)):
+        say(f"repeating {name} alone, because the machine may have been too busy for a verdict")
+        if run_case(name, cases[name]):
+            failed.remove(name)
     if first_seed:
         found = sum(first_seed.values())
         say(f"{found} of {len(first_seed)} buggy forms failed on the first seed ({found / len(first_seed):.0%})")

@@ -37,6 +37,8 @@ func main() {
 		onTimer()
 	case "out-of-order":
 		outOfOrder()
+	case "worker-pool":
+		workerPool()
 	default:
 		log.Fatalf("unknown form: %s", form)
 	}

@@ -3,7 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -60,5 +62,34 @@ func outOfOrder() {
 				inOrder <- mark
 			}
 		}
+	}
+}
+
+// workerPool hands its records to eight workers. Each commits its own record, or the poll loop commits once all have finished.
+func workerPool() {
+	client := must(kgo.NewClient(groupOptions(kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll())...))
+	jobs := make(chan *kgo.Record)
+	var unfinished sync.WaitGroup
+	for range 8 {
+		go func() {
+			for record := range jobs {
+				time.Sleep(rand.N(5 * time.Millisecond))
+				check(client.ProduceSync(ctx, kgo.KeySliceRecord(record.Key, record.Value)).FirstErr())
+				if bug {
+					check(client.CommitRecords(ctx, record))
+				}
+				unfinished.Done()
+			}
+		}()
+	}
+	for {
+		records := poll(client)
+		unfinished.Add(len(records))
+		for _, record := range records {
+			jobs <- record
+		}
+		unfinished.Wait()
+		check(client.CommitRecords(ctx, records...))
+		client.AllowRebalance()
 	}
 }
