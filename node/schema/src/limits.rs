@@ -8,6 +8,9 @@ pub const SCHEMA_BYTES_MAX: usize = 1_000_000;
 /// The nesting limit of brackets and braces in a schema's text.
 pub const DEPTH_MAX: usize = 100;
 
+/// The same limit for Avro, whose text takes four levels for each optional record.
+const AVRO_DEPTH_MAX: usize = 4 * DEPTH_MAX;
+
 /// A thread that calls this crate needs a stack of this size.
 pub const STACK_BYTES: usize = 8 << 20;
 
@@ -25,9 +28,17 @@ pub(crate) fn check_size(text: &str) -> Result<(), Error> {
 }
 
 pub(crate) fn check_depth(depth: usize) -> Result<(), Error> {
-    if depth > DEPTH_MAX {
+    check_nesting(depth, DEPTH_MAX)
+}
+
+pub(crate) fn check_avro_depth(depth: usize) -> Result<(), Error> {
+    check_nesting(depth, AVRO_DEPTH_MAX)
+}
+
+fn check_nesting(depth: usize, max: usize) -> Result<(), Error> {
+    if depth > max {
         return Err(Error::new(format!(
-            "the schema exceeds the limit of {DEPTH_MAX} nested levels"
+            "the schema exceeds the limit of {max} nested levels"
         )));
     }
     Ok(())

@@ -23,6 +23,10 @@ enum Cause<'a> {
 }
 
 pub(super) fn check(reader: &Types, writer: &Types) -> Result<Vec<Incompatibility>, Error> {
+    compare(reader, writer).map(|comparison| comparison.found)
+}
+
+fn compare<'a>(reader: &'a Types, writer: &'a Types) -> Result<Comparison<'a>, Error> {
     let run = |prune| {
         let mut comparison = Comparison {
             reader,
@@ -35,11 +39,36 @@ pub(super) fn check(reader: &Types, writer: &Types) -> Result<Vec<Incompatibilit
         let roots = (reader.root, writer.root);
         comparison.reads(roots, 0)?;
         comparison.report(roots, "", "the schema", 0)?;
-        Ok(comparison.found)
+        Ok::<_, Error>(comparison)
     };
+    let pruned = run(true)?;
+    if !pruned.found.is_empty() || has_ambiguous_alias(reader, writer) != Ok(true) {
+        return Ok(pruned);
+    }
+
     // Java compares the fields of unrelated union branches, where an ambiguous alias changes its verdict. That work
     // is quadratic, so large unions go without it.
-    run(false).or_else(|_: Error| run(true))
+    Ok(run(false).unwrap_or(pruned))
+}
+
+/// Returns whether the name and the aliases of some field of the reader match two fields of some record of the writer.
+fn has_ambiguous_alias(reader: &Types, writer: &Types) -> Result<bool, Error> {
+    let fields = reader.all.iter().flat_map(Type::fields);
+    let records = Vec::from_iter(writer.all.iter().filter(|it| !it.fields().is_empty()));
+    let mut budget = Budget::default();
+    for field in fields.filter(|it| !it.attributes.aliases.is_empty()) {
+        for record in &records {
+            let mut matches = 0;
+            for name in iter::once(&field.name).chain(&field.attributes.aliases) {
+                charge(&mut budget, name)?;
+                matches += usize::from(record.positions.contains_key(name));
+            }
+            if matches > 1 {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 struct Comparison<'a> {
@@ -279,5 +308,26 @@ impl<'a> Comparison<'a> {
             format!("{path}{key}"),
             format!("in {subject}, the reader's {text}"),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::{super::resolve::resolve, *};
+
+    #[test]
+    fn a_union_of_event_types_compares_each_record_once() {
+        let event = |n| {
+            let field = json!({"name": "id", "type": "int", "aliases": ["key"]});
+            json!({"type": "record", "name": format!("E{n}"), "fields": [field]})
+        };
+        let types = resolve(&(0..110).map(event).collect::<Value>().to_string(), &[]).unwrap();
+
+        let comparison = compare(&types, &types).unwrap();
+        assert_eq!(comparison.found, []);
+        // The union with a record, the record with itself, and its field.
+        assert_eq!(comparison.causes.len(), 3 * 110);
     }
 }

@@ -36,7 +36,7 @@ impl Schema {
         types.check_nesting()?;
         // The canonical text must parse again, and it moves each definition to its first use.
         let canonical = print::print(&types, Form::Canonical);
-        limits::check_depth(canonical.depth())?;
+        limits::check_avro_depth(canonical.depth())?;
         limits::check_size(&canonical.to_string())?;
         Ok(Self {
             types,

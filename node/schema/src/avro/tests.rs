@@ -148,7 +148,9 @@ fn bad_names_and_defaults_fail_only_validation() {
     for (text, expected) in [
         (record("n.a-b", ""), "'a-b'"),
         (LIST.replace("next", "1st"), "'1st'"),
-        (ENUM.replace('B', "é"), "'é'"),
+        (ENUM.replace('B', "€"), "'€'"),
+        (ENUM.replace('B', "m²"), "'m²'"),
+        (ENUM.replace('B', "𐐀"), "'𐐀'"),
         (ENUM.replace(']', "],'default':'C'"), "not a symbol"),
         (field("'int','aliases':'b'"), "array of strings"),
         (field("'int','default':2147483648"), "field R.a"),
@@ -281,7 +283,7 @@ fn nesting_works_up_to_the_limit() {
                 "}".repeat(depth)
             )
         };
-        fails(parse(&maps(101)), "limit of 100");
+        fails(parse(&maps(401)), "limit of 400");
         for (schema, leaf) in [(schema(&maps(100)), json!({})), (schema(LIST), Value::Null)] {
             let deep = (0..40).fold(leaf, |inner, _| json!({"next": inner}));
             assert_eq!(schema.decode(&schema.encode(&deep).unwrap()).unwrap(), deep);
@@ -302,7 +304,7 @@ fn recursion_and_expansion_are_bounded() {
             };
             parse(&format!("[{}]", list(count, link)))
         };
-        fails(ring(490), "limit of 100");
+        fails(ring(490), "limit of 400");
         fails(ring(600), "limit of 500");
         fails(
             ring(29).unwrap().incompatibilities(&ring(30).unwrap()),
@@ -338,4 +340,47 @@ fn large_unions_get_a_verdict() {
     };
     let found = events("int").incompatibilities(&events("long")).unwrap();
     assert_eq!(found.len(), Incompatibility::COUNT_MAX);
+}
+
+#[test]
+fn names_may_have_the_letters_and_digits_of_any_script() {
+    for name in ["größe", "名称", "_имя٣"] {
+        let field = format!("{{'name':'{name}','type':{}}}", ENUM.replace('B', name));
+        let schema = schema(&record(name, &field));
+        schema.validate(true).unwrap();
+        let record = json!({ name: name });
+        assert_eq!(
+            schema.decode(&schema.encode(&record).unwrap()).unwrap(),
+            record
+        );
+    }
+}
+
+#[test]
+fn optional_records_nest_up_to_the_limit() {
+    on_stack(|| {
+        let nested = |count| {
+            (0..count).fold("'int'".to_owned(), |inner, n| {
+                let field = format!("{{'name':'a','type':['null',{inner}],'default':null}}");
+                record(&format!("R{n}"), &field)
+            })
+        };
+        let deepest = schema(&nested(100));
+        deepest.validate(true).unwrap();
+        assert_eq!(deepest.incompatibilities(&deepest).unwrap(), []);
+        assert_eq!(deepest.canonical(true), quoted(&nested(100)));
+        fails(parse(&nested(101)), "limit of 400");
+
+        let schema = schema(&nested(40));
+        let full = (0..40).fold(json!(1), |inner, _| json!({"a": inner}));
+        assert_eq!(schema.decode(&schema.encode(&full).unwrap()).unwrap(), full);
+    });
+}
+
+#[test]
+fn an_ambiguous_alias_in_an_unrelated_branch_fails_as_in_java() {
+    let both = record("W", "{'name':'a','type':'int'},{'name':'b','type':'int'}");
+    let reader = schema(&format!("[{},{both}]", field("'int','aliases':['b']")));
+    let found = reader.incompatibilities(&schema(&both)).unwrap();
+    assert_eq!(found[0].rule, "NAME_MISMATCH");
 }

@@ -142,14 +142,14 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn value(&mut self, depth: usize) -> Result<Json, Error> {
         if self.take("[") {
-            limits::check_depth(depth)?;
+            limits::check_avro_depth(depth)?;
             let mut items = Vec::new();
             while self.continues(items.is_empty(), "]")? {
                 items.push(self.value(depth + 1)?);
             }
             Ok(Json::Array(items))
         } else if self.take("{") {
-            limits::check_depth(depth)?;
+            limits::check_avro_depth(depth)?;
             self.object(depth)
         } else if self.rest.starts_with('"') {
             self.string().map(Json::String)

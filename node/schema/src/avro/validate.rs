@@ -1,6 +1,7 @@
 //! The checks of names and defaults that a new registration must pass.
 
 use serde_json::Value;
+use unicode_ident::{is_xid_continue, is_xid_start};
 
 use super::{
     text::non_finite,
@@ -49,15 +50,24 @@ pub(super) fn validate(types: &Types, with_defaults: bool) -> Result<(), Error> 
     Ok(())
 }
 
+/// The specification allows only ASCII, but Java's Avro takes the letters and digits of every script.
 fn check_name(name: &str, owner: &str) -> Result<(), Error> {
-    if name.starts_with(|c: char| !c.is_ascii_digit())
-        && name.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'_')
-    {
+    let may_start = |c: char| c == '_' || is_letter(c);
+    if name.starts_with(may_start) && name.chars().all(|c| may_start(c) || is_digit(c)) {
         return Ok(());
     }
     Err(Error::new(format!(
-        "the name {name:?} in {owner} must match [A-Za-z_][A-Za-z0-9_]*"
+        "the name {name:?} in {owner} must consist of letters, digits and _, and not start with a digit"
     )))
+}
+
+/// Java's `isLetter` of one UTF-16 unit. Rust's own test also takes vowel signs and Roman numerals.
+fn is_letter(c: char) -> bool {
+    c.len_utf16() == 1 && is_xid_start(c) && c.is_alphabetic() && !c.is_numeric()
+}
+
+fn is_digit(c: char) -> bool {
+    c.len_utf16() == 1 && c.is_numeric() && is_xid_continue(c) && !is_xid_start(c)
 }
 
 struct Defaults<'a> {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::{
     Method, Response,
@@ -133,11 +132,11 @@ impl Server {
                 format!("The body did not arrive within {BODY_TIMEOUT:?}."),
             )
         };
-        let bytes = timeout(BODY_TIMEOUT, read(body)).await.map_err(late)??;
+        let text = timeout(BODY_TIMEOUT, read(body)).await.map_err(late)??;
         check_content_type(head)?;
         let _turn = self.writes.acquire().await;
-        let body = match serde_json::from_slice(&bytes) {
-            Err(_) if bytes.is_empty() => Value::Null,
+        let body = match serde_json::from_str(&text) {
+            Err(_) if text.is_empty() => Value::Null,
             parsed => {
                 parsed.map_err(|error| failure(400, format!("The body is not JSON: {error}")))?
             }
@@ -181,12 +180,12 @@ fn is_lookup(head: &Parts) -> bool {
     }
 }
 
-async fn read(mut body: Incoming) -> Result<Bytes> {
+async fn read(mut body: Incoming) -> Result<String> {
     match Limited::new(&mut body, BODY_BYTES_MAX as usize)
         .collect()
         .await
     {
-        Ok(collected) => to_utf8(collected.to_bytes()),
+        Ok(collected) => decode(&collected.to_bytes()),
         Err(error) if error.is::<hyper::Error>() => Err(failure(400, "The body is incomplete.")),
         Err(_) => {
             // A client that is still sending would see a reset instead of the error.
@@ -198,16 +197,15 @@ async fn read(mut body: Incoming) -> Result<Bytes> {
     }
 }
 
-/// Converts UTF-16 with a byte order mark, as Windows PowerShell writes it.
-fn to_utf8(body: Bytes) -> Result<Bytes> {
-    let units: Vec<u16> = match body.as_chunks() {
-        ([[0xff, 0xfe], rest @ ..], []) => rest.iter().copied().map(u16::from_le_bytes).collect(),
-        ([[0xfe, 0xff], rest @ ..], []) => rest.iter().copied().map(u16::from_be_bytes).collect(),
-        _ => return Ok(body),
-    };
-    String::from_utf16(&units)
-        .map(Bytes::from)
-        .map_err(|_| failure(400, "The body is not valid UTF-16."))
+/// Honours a byte order mark, as Windows editors and PowerShell write it.
+fn decode(body: &[u8]) -> Result<String> {
+    match encoding_rs::UTF_8.decode(body) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, encoding, true) => Err(failure(
+            400,
+            format!("The body is not valid {}.", encoding.name()),
+        )),
+    }
 }
 
 /// Rejects every request that a web page can send to another origin without permission.

@@ -136,3 +136,23 @@ fn an_imported_subject_with_a_hyphen_in_its_namespace_evolves() {
         PUT /config/rows {{"validateNewSchemas":false}} => ok"#
     ));
 }
+
+#[test]
+fn a_subject_with_names_of_other_scripts_gets_new_versions() {
+    let (_node, client) = start();
+    let body = |names: &[&str]| {
+        let fields = names
+            .iter()
+            .map(|name| json!({ "name": name, "type": "int", "default": 0 }));
+        let schema = json!({ "type": "record", "name": "Maß", "fields": Value::from_iter(fields) });
+        json!({ "schema": schema.to_string() })
+    };
+    client.check(&format!(
+        "POST /subjects/a/versions {} => id 1
+        POST /subjects/a/versions {} => id 2
+        POST /subjects/a/versions {} => error 42201 letters, digits",
+        body(&["größe"]),
+        body(&["größe", "名称"]),
+        body(&["größe", "名称", "a-b"])
+    ));
+}

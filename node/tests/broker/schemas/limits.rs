@@ -25,7 +25,7 @@ fn an_oversized_schema_gets_an_error_that_names_the_limit() {
         (padded(3 << 20), "error 42209 2097152 bytes"),
         (
             nested("AVRO", array, "\"int\"", 10_000),
-            "error 42201 limit of 100",
+            "error 42201 limit of 400",
         ),
         (
             nested("JSON", array, "true", 10_000),
@@ -40,10 +40,10 @@ fn an_oversized_schema_gets_an_error_that_names_the_limit() {
             "error 42201 limit of 500",
         ),
         (
-            nested("AVRO", array, "\"int\"", 101),
-            "error 42201 limit of 100",
+            nested("AVRO", array, "\"int\"", 401),
+            "error 42201 limit of 400",
         ),
-        (nested("AVRO", array, "\"int\"", 100), "id 1"),
+        (nested("AVRO", array, "\"int\"", 400), "id 1"),
     ] {
         client.check(&format!("POST /subjects/a/versions {body} => {expected}"));
     }
@@ -137,4 +137,11 @@ fn a_malformed_request_gets_an_error_and_changes_nothing() {
         r#"GET /subjects?deleted=true => []
         GET /config => {"compatibilityLevel":"BACKWARD"}"#,
     );
+}
+
+#[test]
+fn a_request_may_begin_with_a_byte_order_mark() {
+    let (_node, client) = start();
+    let body = json!({ "schema": "\"int\"" });
+    client.check(&format!("POST /subjects/a/versions \u{feff}{body} => id 1"));
 }
