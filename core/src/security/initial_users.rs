@@ -1,7 +1,10 @@
 //! `seedlog.scram.initial.users`: the credentials of a new cluster, in the syntax of `kafka-storage format --add-scram`.
 
+use seedlog_wire::properties::is_curly_quote;
+
 use super::{
     Credential, ITERATIONS, Mechanism, Scram, generator,
+    jaas::CURLY_QUOTES,
     messages::{decode, encode},
     scram::nonce,
 };
@@ -94,30 +97,35 @@ pub(super) fn parse(mut text: &str) -> Result<Vec<User<'_>>, &'static str> {
         if text.is_empty() {
             return Ok(users);
         }
-        users.push(next_user(&mut text).ok_or(FORM)?);
+        users.push(next_user(&mut text)?);
     }
 }
 
-fn next_user<'a>(text: &mut &'a str) -> Option<User<'a>> {
-    let (mechanism, mut rest) = text.split_once("=[")?;
+fn next_user<'a>(text: &mut &'a str) -> Result<User<'a>, &'static str> {
+    let (mechanism, mut rest) = text.split_once("=[").ok_or(FORM)?;
     let Ok(Mechanism::Scram(scram)) = Mechanism::parse(mechanism) else {
-        return None;
+        return Err(FORM);
     };
     let mut fields = SortedMap::new();
     *text = loop {
-        let (name, tail) = rest.split_once('=')?;
+        let (name, tail) = rest.split_once('=').ok_or(FORM)?;
         let (value, tail) = match tail.strip_prefix('"') {
-            Some(quoted) => quoted.split_once('"')?,
-            None => tail.split_at(tail.find([',', ']'])?),
+            Some(quoted) => quoted.split_once('"').ok_or(FORM)?,
+            None if tail.starts_with(is_curly_quote) => return Err(CURLY_QUOTES),
+            None => tail.split_at(tail.find([',', ']']).ok_or(FORM)?),
         };
         if value.is_empty() || fields.insert(name.trim(), value).is_some() {
-            return None;
+            return Err(FORM);
         }
         match tail.strip_prefix(']') {
             Some(after) => break after,
-            None => rest = tail.strip_prefix(',')?,
+            None => rest = tail.strip_prefix(',').ok_or(FORM)?,
         }
     };
+    user(scram, fields).ok_or(FORM)
+}
+
+fn user<'a>(scram: Scram, mut fields: SortedMap<&'a str, &'a str>) -> Option<User<'a>> {
     let salt = match fields.remove("salt") {
         Some(salt) => Some(decode(salt)?),
         None => None,

@@ -19,15 +19,17 @@ pub struct Property {
 /// Parses Java's properties format: `name=value`, `name: value` or `name value`; `#` and `!` begin a comment, a backslash at the
 /// end of a line continues it, `\t`, `\n`, `\f`, `\r` and `\uXXXX` are escapes.
 ///
+/// Unlike Java, it takes no-break and zero-width spaces and byte order marks for blanks, and drops them at the end of a line.
+/// Text that was pasted from a web page has them, and no editor shows them.
+///
 /// Parsing never fails. As in Java, a line without a separator is a name with an empty value, which is validated later.
 #[must_use]
 pub fn parse_properties(text: &str) -> Vec<Property> {
     let mut properties = Vec::new();
-    // Java would make a byte order mark part of the first name. Concatenated files have one on later lines.
     let mut lines = text
         .lines()
         .flat_map(|line| line.split('\r'))
-        .map(|line| line.trim_start_matches('\u{feff}'))
+        .map(without_invisible_end)
         .enumerate();
     while let Some((at, first)) = lines.next() {
         let first = first.trim_start_matches(is_blank);
@@ -53,7 +55,38 @@ pub fn parse_properties(text: &str) -> Vec<Property> {
 }
 
 fn is_blank(character: char) -> bool {
-    matches!(character, ' ' | '\t' | '\u{c}')
+    matches!(character, ' ' | '\t' | '\u{c}') || is_invisible(character)
+}
+
+/// Returns whether a character outside ASCII looks like a blank, or like nothing.
+#[doc(hidden)]
+#[must_use]
+pub fn is_invisible(character: char) -> bool {
+    !character.is_ascii() && character.is_whitespace()
+        || matches!(
+            character,
+            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}'
+        )
+}
+
+/// Returns whether a character is one of those that word processors put in place of `"` and `'`.
+#[doc(hidden)]
+#[must_use]
+pub const fn is_curly_quote(character: char) -> bool {
+    matches!(
+        character,
+        '\u{2018}'..='\u{201f}' | '«' | '»' | '‹' | '›' | '＂'
+    )
+}
+
+/// Keeps an end of ASCII blanks, which are part of the value in Java.
+fn without_invisible_end(line: &str) -> &str {
+    let kept = line.trim_end_matches(is_blank);
+    if line[kept.len()..].is_ascii() {
+        line
+    } else {
+        kept
+    }
 }
 
 fn ends_in_odd_backslashes(line: &str) -> bool {
@@ -64,11 +97,15 @@ fn split(logical: &str) -> (String, String) {
     let mut rest = logical.chars().peekable();
     let mut name = String::new();
     while let Some(character) = rest.peek().copied() {
-        if is_blank(character) || matches!(character, '=' | ':') {
+        // Web pages put these inside long names, so that a line may break there.
+        let has_no_width = is_invisible(character) && !character.is_whitespace();
+        if is_blank(character) && !has_no_width || matches!(character, '=' | ':') {
             break;
         }
         rest.next();
-        push_unescaped(&mut name, character, &mut rest);
+        if !has_no_width {
+            push_unescaped(&mut name, character, &mut rest);
+        }
     }
     skip_blanks(&mut rest);
     if rest

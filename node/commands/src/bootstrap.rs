@@ -7,16 +7,17 @@ use seedlog_core::{
         Address, Admin, AdminCall, AdminError, AdminEvent, AdminResult, ClientConfig,
         ClientMachine, RequestError,
     },
-    config::{OverrideMap, parse_properties},
+    config::OverrideMap,
     ids::{TopicName, TopicPartition},
     protocol::ErrorCode,
 };
+use seedlog_net::settings_file::read_client_properties;
 use seedlog_server::{
     client::{
         ClientSecurity, Driver, DriverEvent,
         schemas::{RegistryError, RegistrySettings},
     },
-    config::{read_text, resolve_client_placeholders},
+    config::resolve_client_placeholders,
     tls::is_rejection,
 };
 use tokio::{runtime, time};
@@ -70,10 +71,7 @@ fn command_config(path: &str) -> Result<CommandConfig, String> {
     if path.is_empty() && std::env::var_os(CONFIG_VARIABLE).is_some_and(|it| it.is_empty()) {
         return Ok(CommandConfig::default());
     }
-    let text =
-        read_text(Path::new(path)).map_err(|error| format!("cannot read {path}: {error}"))?;
-    let properties = parse_properties(&text).into_iter();
-    client_settings(properties.map(|it| (it.name, it.value)).collect())
+    client_settings(read_client_properties(Path::new(path))?)
 }
 
 fn client_settings(mut properties: OverrideMap) -> Result<CommandConfig, String> {

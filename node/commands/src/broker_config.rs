@@ -5,11 +5,14 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use seedlog_core::{
     client::{AdminCall, AdminResult, ConfigChange, ConfigResource, RequestError},
-    config::{broker_key, parse_properties},
+    config::{ConfigKey, broker_key, broker_keys, topic_key},
     ids::NodeId,
     sorted::StableSort,
 };
-use seedlog_server::config::read_text;
+use seedlog_net::{
+    settings_file::{Entry, check_value, entries, malformed},
+    text_file::read_text,
+};
 
 use super::{
     bootstrap::{Bootstrap, CommandError, unexpected},
@@ -88,11 +91,11 @@ pub async fn run(command: &ConfigCommand) -> Result<(), CommandError> {
         } => {
             let mut configs = configs.clone();
             if let Some(path) = file {
-                let unreadable = |error| {
+                let text = read_text(path).map_err(|error| error.to_string());
+                let settings = text.and_then(|it| parse_configs(&it)).map_err(|error| {
                     CommandError::Message(format!("cannot read {}: {error}", path.display()).into())
-                };
-                let properties = parse_properties(&read_text(path).map_err(unreadable)?);
-                configs.extend(properties.into_iter().map(|it| (it.name, it.value)));
+                })?;
+                configs.extend(settings);
             }
             let changes = configs
                 .into_iter()
@@ -115,6 +118,19 @@ pub async fn run(command: &ConfigCommand) -> Result<(), CommandError> {
             listing,
         } => list(listing, scope, *all).await,
     }
+}
+
+/// Parses a file of dynamic configs. Rejects a stray line, since a broker would store and log its text as a config's name.
+pub fn parse_configs(text: &str) -> Result<Vec<(String, String)>, String> {
+    let is_known = |name: &str| broker_key(name).or_else(|| topic_key(name)).is_some();
+    let config = |entry| match entry {
+        Entry::Stray(stray) if !is_known(&stray.name) => Err(malformed(&stray)),
+        Entry::Setting(it) | Entry::Stray(it) => {
+            check_value(&it.name, &it.value, broker_keys().map(ConfigKey::name))?;
+            Ok((it.name, it.value))
+        }
+    };
+    entries(text)?.into_iter().map(config).collect()
 }
 
 async fn alter(

@@ -10,9 +10,10 @@ use std::{
 };
 
 use regex_lite::Regex;
+use seedlog_commands::broker_config::parse_configs;
 use seedlog_commands::output::print_error;
 use seedlog_core::config::{OverrideMap, parse_properties};
-use seedlog_server::config::read_text;
+use seedlog_net::{settings_file::client_properties, text_file::read_text};
 
 use super::{Tool, ToolError, usage};
 
@@ -113,7 +114,15 @@ impl Flags {
     pub(crate) fn properties(&mut self, name: &str) -> Result<OverrideMap, ToolError> {
         let read = |path: PathBuf| read_text(&path).map_err(|error| unreadable(&path, &error));
         let text = self.value(name)?.map(read).transpose()?;
-        properties(&text.unwrap_or_default(), name)
+        parse_file(&text.unwrap_or_default(), name, client_properties)
+    }
+
+    /// Takes a flag that names a file of dynamic configs.
+    pub(crate) fn configs(&mut self, name: &str) -> Result<OverrideMap, ToolError> {
+        let text = self.file(name)?.unwrap_or_default();
+        parse_file(&text, name, |it| {
+            parse_configs(it).map(OverrideMap::from_iter)
+        })
     }
 
     pub(crate) fn required(&mut self, name: &str) -> Result<String, ToolError> {
@@ -170,7 +179,11 @@ fn read_changes(path: &Path) -> io::Result<String> {
 }
 
 /// Parses the file of a flag. Java rejects a malformed `\u` escape, as in `C:\users`, unless it is in a comment.
-pub(crate) fn properties(text: &str, flag: &str) -> Result<OverrideMap, ToolError> {
+fn parse_file(
+    text: &str,
+    flag: &str,
+    parse: fn(&str) -> Result<OverrideMap, String>,
+) -> Result<OverrideMap, ToolError> {
     /// A noncharacter, which marks those escapes.
     const MARK: &str = "\u{fdd0}";
     let valid = Regex::new(r"\\\\|\\u[0-9a-fA-F]{4}").expect("the pattern is valid");
@@ -184,10 +197,7 @@ pub(crate) fn properties(text: &str, flag: &str) -> Result<OverrideMap, ToolErro
             it.line
         )));
     }
-    Ok(parse_properties(text)
-        .into_iter()
-        .map(|it| (it.name, it.value))
-        .collect())
+    parse(text).map_err(|problem| usage(format!("--{flag}: {problem}")))
 }
 
 fn names(flag: &str) -> impl Iterator<Item = &str> {

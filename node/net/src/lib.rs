@@ -12,6 +12,8 @@ pub mod oidc;
 #[doc(hidden)]
 pub mod resolver;
 #[doc(hidden)]
+pub mod settings_file;
+#[doc(hidden)]
 pub mod sys;
 #[doc(hidden)]
 pub mod text_file;

@@ -25,12 +25,13 @@ pub fn read_text(path: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// Removes the byte order mark and the final line ends that an editor or `echo` adds to a secret.
+/// Removes the byte order mark, and the final line end and blank lines, that an editor or `echo` adds to a secret.
 #[must_use]
 pub fn bare(secret: &str) -> &str {
-    secret
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n'])
+    let secret = secret.trim_start_matches('\u{feff}');
+    let last = secret.trim_end().len();
+    let blanks = secret[last..].find(['\r', '\n']);
+    blanks.map_or(secret, |blanks| &secret[..last + blanks])
 }
 
 /// Kafka always reads Latin-1. Here a line that is valid UTF-8 is read as such, which Latin-1 words practically never are.

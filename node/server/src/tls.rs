@@ -40,7 +40,7 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    fn load(properties: &OverrideMap, listener: &str) -> Result<Self, String> {
+    fn load(properties: &OverrideMap, listener: &str, hosts: &[String]) -> Result<Self, String> {
         let rules = listener_setting(
             properties,
             listener,
@@ -56,7 +56,7 @@ impl Acceptor {
             rules = PrincipalMapper::parse("DEFAULT")?;
         }
         Ok(Self {
-            config: Reloading::load(properties, listener, server_config)?,
+            config: Reloading::load(properties, listener, hosts, server_config)?,
             rules,
             threads: Threads::default(),
         })
@@ -130,12 +130,12 @@ impl NodeSecurity {
         fn for_tls<T>(
             config: &BrokerConfig,
             name: &str,
-            load: fn(&OverrideMap, &str) -> Result<T, String>,
+            load: fn(&OverrideMap, &str, &[String]) -> Result<T, String>,
         ) -> Result<Option<T>, String> {
             let uses_tls = SecurityProtocol::of_listener(&config.properties, name).uses_tls();
             uses_tls
                 .then(|| {
-                    load(&config.properties, name)
+                    load(&config.properties, name, &advertised_hosts(config, name))
                         .map_err(|error| format!("listener {name}: {error}"))
                 })
                 .transpose()
@@ -156,7 +156,7 @@ impl NodeSecurity {
                 acceptor,
             ));
         }
-        let connector = |listener: &str| match for_tls(config, listener, Connector::load) {
+        let connector = |listener: &str| match for_tls(config, listener, Connector::of_node) {
             // The only voter may never have a peer, so it starts, and trusts none.
             Err(error) if config.is_alone() && error.ends_with(NO_SYSTEM_CA) => {
                 for_tls(config, listener, Connector::trusting_nobody)
@@ -216,4 +216,15 @@ impl NodeSecurity {
         }
         has_changed
     }
+}
+
+/// Returns a listener's advertised host. A broker has no controller listener, and connects to one under any of its names.
+fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
+    let is_named = |name: &str| name.eq_ignore_ascii_case(listener);
+    let is_own = config.listeners.iter().any(|it| is_named(&it.name));
+    let listeners = config
+        .listeners
+        .iter()
+        .filter(|it| !is_own || is_named(&it.name));
+    listeners.map(|it| it.advertised_host.clone()).collect()
 }

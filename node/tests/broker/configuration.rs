@@ -120,7 +120,7 @@ fn every_encoding_and_line_end_gives_the_same_settings() {
 
 #[test]
 fn variables_configure_a_node_unless_it_has_a_file() {
-    let dir = Dir::new("log.dirs=first\nlog.dirs=from-file\nforged\\nline='1'");
+    let dir = Dir::new("log.dirs=first\nlog.dirs=from-file\nbroker.tag='1'");
     assert!(dir.start("start", &[]).unwrap_err().contains("--config"));
     let variables = [
         ("KAFKA_LISTENERS", LOOPBACK),
@@ -128,6 +128,7 @@ fn variables_configure_a_node_unless_it_has_a_file() {
         ("KAFKA_LOG_DIRS", "from-env"),
         ("KAFKA_BROKER_RACK", "\\u0041 "),
         ("KAFKA_A_B__C___D", "hunter2"),
+        ("KAFKA_FORGED\nLINE", "1"),
         ("KAFKA_HEAP_OPTS", "-Xmx1g"),
     ];
     assert_eq!(

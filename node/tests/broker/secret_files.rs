@@ -25,7 +25,7 @@ fn a_password_means_the_same_however_its_file_was_saved() {
     let forms: [Vec<u8>; 6] = [
         PASSWORD.into(),
         format!("{PASSWORD}\n").into(),
-        format!("{PASSWORD}\r\n\r\n").into(),
+        format!("{PASSWORD}\r\n \r\n").into(),
         format!("{PASSWORD}\r").into(),
         format!("\u{feff}{PASSWORD}\r\n").into(),
         utf16(&format!("{PASSWORD}\r\n")),

@@ -318,7 +318,10 @@ fn a_security_setting_that_cannot_take_effect_stops_the_start() {
         (files.key_store("jks").as_str(), "keytool -importkeystore"),
         (&files.key_store("missing"), "cannot read"),
         (&files.key_store("ca"), "no readable private key"),
-        (&format!("sasl.jaas.config={entry}"), "needs the prefix"),
+        (
+            &format!("sasl.enabled.mechanisms=PLAIN\nsasl.jaas.config={entry}"),
+            "plain.sasl.jaas.config is missing",
+        ),
         (
             &format!("{plain}={}", entry.trim_end_matches(';')),
             "expected one entry",
@@ -350,7 +353,7 @@ fn a_security_setting_that_cannot_take_effect_stops_the_start() {
             "needs ssl.truststore",
         ),
         (
-            "listener.name.secure.plain.sasl.server.callback.handler.class=Ldap",
+            "listener.name.secure.scram-sha-512.sasl.server.callback.handler.class=Ldap",
             "not supported",
         ),
         ("sasl.enabled.mechanisms=SCRAM-SHA-512,GSSAPI", "GSSAPI"),

@@ -80,7 +80,7 @@ settings! {
     key("ssl.enabled.protocols", List, Some("TLSv1.2,TLSv1.3"), AnyList { empty: true }, PerBroker, "The allowed TLS versions."),
     key("ssl.endpoint.identification.algorithm", String, Some("https"), Any, PerBroker, "Empty turns off hostname verification on connections to other nodes."),
     known("ssl.engine.factory.class", Class, None, Any, PerBroker),
-    pub SSL_KEY_PASSWORD: Text = key("ssl.key.password", Password, None, Any, PerBroker, "The password of an encrypted PEM or JKS key."),
+    pub SSL_KEY_PASSWORD: Text = key("ssl.key.password", Password, None, Any, PerBroker, "The password of an encrypted PEM, PKCS#12 or JKS key."),
     pub SSL_KEYMANAGER_ALGORITHM: Text = known("ssl.keymanager.algorithm", String, Some("SunX509"), Any, PerBroker),
     pub SSL_KEYSTORE_CERTIFICATE_CHAIN: Text = key("ssl.keystore.certificate.chain", Password, None, Any, PerBroker, "The certificate chain as PEM text."),
     pub SSL_KEYSTORE_KEY: Text = key("ssl.keystore.key", Password, None, Any, PerBroker, "The private key as PEM text."),

@@ -2,6 +2,11 @@
 
 use std::{collections::BTreeMap, iter::Peekable, str::Chars};
 
+use crate::properties::{is_curly_quote, is_invisible};
+
+/// The error for quotes that would otherwise become part of a password.
+pub const CURLY_QUOTES: &str =
+    "curly quotes (“ ” or ‘ ’) do not quote a value; use straight ones (\")";
 const FORM: &str = "expected one entry of the form: MODULE required NAME=\"VALUE\" ...;";
 const MODULES: [&str; 3] = [
     "org.apache.kafka.common.security.plain.PlainLoginModule",
@@ -29,6 +34,17 @@ enum Token {
 
 impl Jaas {
     pub fn parse(text: &str) -> Result<Self, &'static str> {
+        // A curly quote where a straight one should end a value shifts all later tokens.
+        Self::read(text).map_err(|error| {
+            if error == FORM && text.contains(is_curly_quote) {
+                CURLY_QUOTES
+            } else {
+                error
+            }
+        })
+    }
+
+    fn read(text: &str) -> Result<Self, &'static str> {
         let tokens = tokens(text).ok_or(FORM)?;
         let [
             Token::Text(module),
@@ -73,19 +89,26 @@ fn tokens(text: &str) -> Option<Vec<Token>> {
             '/' if chars.peek() == Some(&'/') => {
                 while chars.next_if(|next| *next != '\n').is_some() {}
             }
-            _ if first.is_whitespace() => {}
+            _ if is_blank(first) => {}
             _ => {
                 let mut word = String::from(first);
                 while let Some(next) =
-                    chars.next_if(|next| !next.is_whitespace() && !"=;\"'".contains(*next))
+                    chars.next_if(|next| !is_blank(*next) && !"=;\"'".contains(*next))
                 {
                     word.push(next);
+                }
+                if word.contains(is_curly_quote) {
+                    return None;
                 }
                 tokens.push(Token::Text(word));
             }
         }
     }
     Some(tokens)
+}
+
+fn is_blank(character: char) -> bool {
+    character.is_whitespace() || is_invisible(character)
 }
 
 /// Reads up to the closing quote, with the escapes of Java's `StreamTokenizer`.

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use seedlog_core::config::{OverrideMap, parse_properties};
-use seedlog_server::config::read_text;
+use seedlog_core::config::OverrideMap;
+use seedlog_net::settings_file::read_client_properties;
 
 use super::failure;
 use crate::{
@@ -27,11 +27,7 @@ impl SourceArgs {
     ) -> Result<Bootstrap, CommandError> {
         let (mut properties, mut servers) = (OverrideMap::new(), plaintext.to_owned());
         if let Some(path) = &self.source_config {
-            let text = read_text(path).map_err(|error| {
-                failure(format_args!("cannot read {}: {error}", path.display()))
-            })?;
-            let entries = parse_properties(&text).into_iter();
-            properties.extend(entries.map(|entry| (entry.name, entry.value)));
+            properties = read_client_properties(path).map_err(failure)?;
             servers = properties.remove("bootstrap.servers").unwrap_or_default();
         }
         if servers.is_empty() {

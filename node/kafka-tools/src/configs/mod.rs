@@ -128,10 +128,7 @@ fn entities(flags: &mut Flags) -> Result<Vec<Entity>, ToolError> {
 fn changes(flags: &mut Flags) -> Result<Changes, ToolError> {
     let added = match flags.value::<String>("add-config")? {
         Some(text) => pairs(&text)?,
-        None => super::flags::properties(
-            &flags.file("add-config-file")?.unwrap_or_default(),
-            "add-config-file",
-        )?,
+        None => flags.configs("add-config-file")?,
     };
     let is_allowed = |it: char| it.is_ascii_alphanumeric() || "$._-".contains(it);
     if let Some(name) = added.keys().find(|it| !it.chars().all(is_allowed)) {

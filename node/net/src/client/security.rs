@@ -3,13 +3,13 @@
 use std::{path::Path, sync::Arc};
 
 use seedlog_wire::{
-    properties::{OverrideMap, parse_properties},
+    properties::OverrideMap,
     security::{Login, SecurityProtocol, bearer::is_built_in_class},
 };
 
 use crate::{
     oidc::TokenSource,
-    text_file::read_text,
+    settings_file::read_client_properties,
     tls::{self, Connector},
 };
 
@@ -50,15 +50,7 @@ impl ClientSecurity {
     /// # Errors
     /// If the file is unreadable, and as [`Self::from_properties`].
     pub fn load(path: impl AsRef<Path>) -> Result<Self, SecurityError> {
-        let path = path.as_ref();
-        let text = read_text(path)
-            .map_err(|error| SecurityError(format!("cannot read {}: {error}", path.display())))?;
-        let properties = parse_properties(&text);
-        Self::from_properties(
-            properties
-                .into_iter()
-                .map(|property| (property.name, property.value)),
-        )
+        Self::from_properties(read_client_properties(path.as_ref()).map_err(SecurityError)?)
     }
 
     /// Reads `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `sasl.oauthbearer.*` and `ssl.*`, and loads the stores that they name.
@@ -128,7 +120,7 @@ impl ClientSecurity {
             }
         }
         if protocol.uses_tls() {
-            security.tls = Some(Connector::load(properties, "")?);
+            security.tls = Some(Connector::load(properties)?);
             security.subject = tls::own_subject(get);
         }
         if protocol.uses_sasl() && get("sasl.mechanism") == Some("OAUTHBEARER") {

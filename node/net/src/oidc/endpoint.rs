@@ -51,7 +51,7 @@ impl Endpoint {
             return Err(format!("the JAAS option {name} is not supported"));
         }
         let tls = match uri.scheme_str() {
-            Some("https") => Some(Connector::load(jaas, "")?),
+            Some("https") => Some(Connector::load(jaas)?),
             Some("http") => None,
             _ => return Err(FORM.to_owned()),
         };

@@ -15,7 +15,7 @@ use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 use super::{
     stores::{Identity, Sources},
     stream::explain,
-    trust::Trust,
+    trust::{Side, Trust},
     verifier::{BrokerVerifier, ClientVerifier},
 };
 
@@ -34,7 +34,7 @@ pub fn server(sources: &Sources) -> Result<ServerConfig, String> {
             })
         }
     };
-    let identity = sources.identity()?.ok_or(
+    let identity = sources.identity(Side::Server)?.ok_or(
         "TLS needs ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
     )?;
     let certified = certified_key(identity, &provider)?;
@@ -82,7 +82,7 @@ fn client_with(
         .map_err(|_| NO_COMBINATION)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let mut config = match sources.identity()? {
+    let mut config = match sources.identity(Side::Client)? {
         Some(identity) => builder.with_client_cert_resolver(certified_key(identity, &provider)?),
         None => builder.with_no_client_auth(),
     };

@@ -17,6 +17,7 @@ const LOG_TARGET: &str = "seedlog::tls::contexts";
 /// A configuration that follows its files.
 pub struct Reloading<T> {
     listener: String,
+    hosts: Vec<String>,
     properties: OverrideMap,
     build: fn(&Sources) -> Result<T, String>,
     current: Mutex<Arc<T>>,
@@ -34,14 +35,17 @@ impl<T> fmt::Debug for Reloading<T> {
 }
 
 impl<T> Reloading<T> {
+    /// `hosts` are those that this node advertises for the listener.
     pub fn load(
         properties: OverrideMap,
         listener: &str,
+        hosts: &[String],
         build: fn(&Sources) -> Result<T, String>,
     ) -> Result<Self, String> {
-        let sources = Sources::read(|name| listener_setting(&properties, listener, name))?;
+        let sources = Sources::read(|name| listener_setting(&properties, listener, name), hosts)?;
         Ok(Self {
             listener: listener.to_owned(),
+            hosts: hosts.to_vec(),
             properties,
             build,
             current: Mutex::new(Arc::new(build(&sources)?)),
@@ -66,11 +70,12 @@ impl<T> Reloading<T> {
     /// Returns whether the sources have changed.
     pub fn reload(&self, dynamic: &OverrideMap, side: &str) -> bool {
         let listener = self.listener.as_str();
-        let sources = Sources::read(|name| {
+        let setting = |name: &str| {
             [dynamic, &self.properties]
                 .into_iter()
                 .find_map(|layer| listener_setting(layer, listener, name))
-        });
+        };
+        let sources = Sources::read(setting, &self.hosts);
         let mut attempted = self
             .attempted
             .lock()
@@ -103,18 +108,32 @@ impl<T> Reloading<T> {
 pub struct Connector(Arc<Reloading<ClientConfig>>);
 
 impl Connector {
-    /// `listener` selects prefixed settings; a client has none.
-    pub fn load(properties: &OverrideMap, listener: &str) -> Result<Self, String> {
-        Reloading::load(properties.clone(), listener, configs::client)
+    /// Loads a client's settings.
+    pub fn load(properties: &OverrideMap) -> Result<Self, String> {
+        Self::of_node(properties, "", &[])
+    }
+
+    /// Loads the settings with which a node that advertises `hosts` connects to `listener` on other nodes.
+    pub fn of_node(
+        properties: &OverrideMap,
+        listener: &str,
+        hosts: &[String],
+    ) -> Result<Self, String> {
+        Reloading::load(properties.clone(), listener, hosts, configs::client)
             .map(Arc::new)
             .map(Self)
     }
 
-    /// Like [`Self::load`], but every server's certificate is rejected.
-    pub fn trusting_nobody(properties: &OverrideMap, listener: &str) -> Result<Self, String> {
+    /// Like [`Self::of_node`], but every server's certificate is rejected.
+    pub fn trusting_nobody(
+        properties: &OverrideMap,
+        listener: &str,
+        hosts: &[String],
+    ) -> Result<Self, String> {
         Reloading::load(
             properties.clone(),
             listener,
+            hosts,
             configs::client_trusting_nobody,
         )
         .map(Arc::new)

@@ -3,10 +3,10 @@
 use bytes::Buf;
 use pkcs8::der::Decode;
 use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
-use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use sha1::{Digest, Sha1};
 
-use super::stores::Identity;
+use super::key_choice::Candidate;
 
 const DIGEST_BYTES: usize = 20;
 /// The format hashes this text between the password and the content.
@@ -18,7 +18,6 @@ const CERTIFICATE_ENTRY: u32 = 2;
 pub(super) enum JksError {
     StorePassword,
     KeyPassword,
-    NoKey,
     /// Malformed, or a JCEKS key.
     Unreadable,
 }
@@ -26,6 +25,7 @@ pub(super) enum JksError {
 pub(super) struct Jks<'file>(Vec<Entry<'file>>);
 
 struct Entry<'file> {
+    alias: &'file [u8],
     encrypted_key: Option<&'file [u8]>,
     chain: Vec<CertificateDer<'static>>,
 }
@@ -59,13 +59,23 @@ impl<'file> Jks<'file> {
             .collect()
     }
 
-    /// Returns the first private key with its chain.
-    pub(super) fn identity(&self, password: &str) -> Result<Identity, JksError> {
-        let (key, chain) = self
-            .0
-            .iter()
-            .find_map(|it| Some((it.encrypted_key?, &it.chain)))
-            .ok_or(JksError::NoKey)?;
+    /// Returns the private keys, still encrypted.
+    pub(super) fn keys(&self) -> Vec<Candidate<&'file [u8]>> {
+        let keys = self.0.iter().filter_map(|it| {
+            Some(Candidate {
+                alias: String::from_utf8_lossy(it.alias).into_owned(),
+                chain: it.chain.clone(),
+                key: it.encrypted_key?,
+            })
+        });
+        keys.collect()
+    }
+
+    /// Decrypts one of [`Self::keys`].
+    pub(super) fn decrypt_key(
+        key: &[u8],
+        password: &str,
+    ) -> Result<PrivateKeyDer<'static>, JksError> {
         let info = EncryptedPrivateKeyInfo::from_der(key)
             .ok()
             .filter(|it| it.encryption_algorithm.oid.to_string() == KEY_PROTECTOR);
@@ -73,10 +83,7 @@ impl<'file> Jks<'file> {
             info.ok_or(JksError::Unreadable)?.encrypted_data.as_bytes(),
             password,
         );
-        Ok((
-            chain.clone(),
-            PrivatePkcs8KeyDer::from(key.ok_or(JksError::KeyPassword)?).into(),
-        ))
+        Ok(PrivatePkcs8KeyDer::from(key.ok_or(JksError::KeyPassword)?).into())
     }
 }
 
@@ -84,7 +91,7 @@ fn entries<'file>(input: &mut &'file [u8]) -> Option<Vec<Entry<'file>>> {
     let (_magic, version) = (input.try_get_u32().ok()?, input.try_get_u32().ok()?);
     let mut entries = Vec::new();
     for _ in 0..input.try_get_u32().ok().filter(|_| version == 2)? {
-        let (tag, _alias, _created) = (
+        let (tag, alias, _created) = (
             input.try_get_u32().ok()?,
             field(input, 2)?,
             input.try_get_u64().ok()?,
@@ -100,6 +107,7 @@ fn entries<'file>(input: &mut &'file [u8]) -> Option<Vec<Entry<'file>>> {
             chain.push(field(input, 4)?.to_vec().into());
         }
         entries.push(Entry {
+            alias,
             encrypted_key,
             chain,
         });

@@ -3,13 +3,16 @@
 use std::{collections::BTreeMap, fs::File, io::Read};
 
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy, error::Error as Pkcs12Error};
-use pkcs8::EncryptedPrivateKeyInfoRef;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
+use pkcs8::der::Decode as _;
+use pkcs12::pfx::Pfx;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::{
     jks::{Jks, JksError},
-    legacy_keys,
-    trust::Trust,
+    key_choice::{Candidate, choose},
+    key_password::with_plain_keys,
+    pem,
+    trust::{Side, Trust},
 };
 
 /// The settings that both sides of a connection read.
@@ -41,6 +44,8 @@ pub(super) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>
 pub struct Sources {
     pub(super) settings: BTreeMap<&'static str, String>,
     files: BTreeMap<&'static str, Vec<u8>>,
+    /// The names that this node advertises, which choose among several keys. A client has none.
+    hosts: Vec<String>,
 }
 
 enum Store<'a> {
@@ -50,13 +55,17 @@ enum Store<'a> {
 }
 
 impl Sources {
-    pub(super) fn read<'a>(setting: impl Fn(&str) -> Option<&'a str>) -> Result<Self, String> {
+    pub(super) fn read<'a>(
+        setting: impl Fn(&str) -> Option<&'a str>,
+        hosts: &[String],
+    ) -> Result<Self, String> {
         let settings = SETTINGS
             .into_iter()
             .filter_map(|name| Some((name, setting(name)?.trim().to_owned())));
         let mut sources = Self {
             settings: settings.collect(),
             files: BTreeMap::new(),
+            hosts: hosts.to_vec(),
         };
         for store in ["keystore", "truststore"] {
             let kind = sources.get(&format!("ssl.{store}.type")).unwrap_or("JKS");
@@ -101,7 +110,7 @@ impl Sources {
     }
 
     /// Returns this side's certificate chain and private key, if they are configured.
-    pub(super) fn identity(&self) -> Result<Option<Identity>, String> {
+    pub(super) fn identity(&self, side: Side) -> Result<Option<Identity>, String> {
         let inline = (
             self.get("ssl.keystore.certificate.chain"),
             self.get("ssl.keystore.key"),
@@ -110,18 +119,13 @@ impl Sources {
             (None, (None, None)) => return Ok(None),
             (None, (Some(chain), Some(key))) => (chain, key),
             (Some(Store::Pem(text)), (None, None)) => (text, text),
-            (Some(Store::Jks(store)), (None, None)) => return self.jks_identity(&store).map(Some),
-            (Some(Store::Pkcs12(store)), (None, None)) => {
-                let (_, entry) = store.private_key_chain().ok_or("the key store has no private key with a certificate")?;
-                let chain = entry.certs().iter().map(|certificate| certificate.as_der().to_vec().into());
-                return Ok(Some((chain.collect(), PrivatePkcs8KeyDer::from(entry.key().as_der().to_vec()).into())));
-            }
+            (Some(Store::Jks(store)), (None, None)) => return self.jks_identity(&store, side).map(Some),
+            (Some(Store::Pkcs12(store)), (None, None)) => return self.pkcs12_identity(&store, side).map(Some),
             _ => return Err("set either ssl.keystore.location, or both ssl.keystore.key and ssl.keystore.certificate.chain".to_owned()),
         };
-        Ok(Some((
-            certificates(chain, "key store")?,
-            private_key(key, self.get("ssl.key.password"))?,
-        )))
+        let keys = pem::keys(chain, key, self.get("ssl.key.password"))?;
+        let chosen = choose(keys, side, &self.hosts)?;
+        Ok(Some((chosen.chain, chosen.key)))
     }
 
     /// Returns the trusted certificates, if they are configured.
@@ -132,7 +136,7 @@ impl Sources {
         ) {
             (None, None) => return Ok(None),
             (None, Some(text)) | (Some(Store::Pem(text)), None) => {
-                certificates(text, "trust store")?
+                pem::certificates(text, "trust store")?
             }
             (Some(Store::Jks(store)), None) => store.trusted(),
             (Some(Store::Pkcs12(store)), None) => self.trusted_entries(store)?,
@@ -163,13 +167,30 @@ impl Sources {
             .collect())
     }
 
-    fn jks_identity(&self, store: &Jks<'_>) -> Result<Identity, String> {
+    fn pkcs12_identity(&self, store: &KeyStore, side: Side) -> Result<Identity, String> {
+        let keys = store.entries().filter_map(|(alias, entry)| {
+            let KeyStoreEntry::PrivateKeyChain(entry) = entry else {
+                return None;
+            };
+            let chain = entry.certs().iter().map(|it| it.as_der().to_vec().into());
+            Some(Candidate {
+                alias: alias.clone(),
+                chain: chain.collect(),
+                key: PrivatePkcs8KeyDer::from(entry.key().as_der().to_vec()),
+            })
+        });
+        let chosen = choose(keys.collect(), side, &self.hosts)?;
+        Ok((chosen.chain, chosen.key.into()))
+    }
+
+    fn jks_identity(&self, store: &Jks<'_>, side: Side) -> Result<Identity, String> {
+        let chosen = choose(store.keys(), side, &self.hosts)?;
         let password = self
             .get("ssl.key.password")
             .or_else(|| self.get("ssl.keystore.password"));
-        store
-            .identity(password.unwrap_or(""))
-            .map_err(|error| self.jks_error("keystore", &error))
+        let key = Jks::decrypt_key(chosen.key, password.unwrap_or(""))
+            .map_err(|error| self.jks_error("keystore", &error))?;
+        Ok((chosen.chain, key))
     }
 
     fn jks_error(&self, store: &str, error: &JksError) -> String {
@@ -180,7 +201,6 @@ impl Sources {
             JksError::KeyPassword => {
                 format!("ssl.key.password does not decrypt the private key in {path}")
             }
-            JksError::NoKey => format!("{path} has no private key"),
             JksError::Unreadable => format!(
                 "ssl.{store}.location: the file is malformed JKS, or JCEKS with keys; convert it with: \
                  keytool -importkeystore -srckeystore '{quoted}' -destkeystore '{quoted}.p12' -deststoretype PKCS12"
@@ -206,66 +226,44 @@ impl Sources {
             return Ok(Some(Store::Pem(text)));
         }
         let password = self.get(&format!("ssl.{store}.password")).unwrap_or("");
-        match KeyStore::from_pkcs12(bytes, password, policy) {
-            Ok(opened) => Ok(Some(Store::Pkcs12(opened))),
+        let error = match KeyStore::from_pkcs12(bytes, password, policy) {
+            Ok(opened) => return Ok(Some(Store::Pkcs12(opened))),
             Err(Pkcs12Error::MacError(_)) => {
-                Err(format!("ssl.{store}.password does not open {path}"))
+                return Err(format!("ssl.{store}.password does not open {path}"));
             }
-            Err(error) => Err(format!(
+            Err(error) => error,
+        };
+
+        // The reader verifies the MAC before it decrypts, and a wrong password gives it bad padding or malformed content.
+        let is_past_mac = matches!(
+            error,
+            Pkcs12Error::Pkcs5Error(_)
+                | Pkcs12Error::UnpadError
+                | Pkcs12Error::DerError(_)
+                | Pkcs12Error::InvalidPrivateKey
+        );
+        if !is_past_mac || Pfx::from_der(bytes).is_err() {
+            return Err(format!(
                 "ssl.{store}.location: {path} is not PEM, JKS or readable PKCS#12: {error}"
-            )),
+            ));
         }
+        let plain = self
+            .get("ssl.key.password")
+            .and_then(|it| with_plain_keys(bytes, it));
+        let opened = plain.and_then(|it| KeyStore::from_pkcs12(&it, password, policy).ok());
+        opened.map(|it| Some(Store::Pkcs12(it))).ok_or_else(|| {
+            format!(
+                "neither ssl.key.password nor ssl.{store}.password decrypts the content of {path}"
+            )
+        })
     }
 }
 
 /// Returns the subject of a client's certificate.
 pub(crate) fn own_subject<'a>(setting: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
-    let (chain, _) = Sources::read(setting).ok()?.identity().ok()??;
+    let (chain, _) = Sources::read(setting, &[])
+        .ok()?
+        .identity(Side::Client)
+        .ok()??;
     super::principal::subject(chain.first()?)
-}
-
-/// Restores the line breaks around PEM boundaries, which a properties file or an environment variable loses.
-fn with_lines(text: &str) -> String {
-    let sections = text.split("-----BEGIN ").skip(1).map(|section| {
-        let (label, rest) = section.split_once("-----").unwrap_or((section, ""));
-        match rest.split_once("-----END ") {
-            Some((body, _)) => {
-                let body: String = body.split_whitespace().collect();
-                format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n")
-            }
-            // A truncated section stays an error.
-            None => format!("-----BEGIN {label}-----\n"),
-        }
-    });
-    sections.collect()
-}
-
-fn certificates(text: &str, store: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    match CertificateDer::pem_slice_iter(with_lines(text).as_bytes()).collect::<Result<Vec<_>, _>>()
-    {
-        Ok(found) if found.is_empty() => Err(format!("the {store} has no certificate")),
-        Ok(found) => Ok(found),
-        Err(_) => Err(format!("the {store} is malformed PEM")),
-    }
-}
-
-fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, &'static str> {
-    const ENCRYPTED: &str = "ENCRYPTED PRIVATE KEY";
-    // The PEM reader skips that label.
-    let pem = with_lines(text).replace(ENCRYPTED, "PRIVATE KEY");
-    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
-        .map_err(|_| "the key store has no readable private key")?;
-    if !text.contains(ENCRYPTED) {
-        return Ok(key);
-    }
-    let password =
-        password.ok_or("the private key is encrypted, but ssl.key.password is not set")?;
-    let encrypted = EncryptedPrivateKeyInfoRef::try_from(key.secret_der()).ok();
-    let decrypted =
-        encrypted.and_then(|encrypted| Some(encrypted.decrypt(password).ok()?.as_bytes().to_vec()));
-    let decrypted = decrypted.or_else(|| legacy_keys::decrypt(key.secret_der(), password)).ok_or(
-        "ssl.key.password does not decrypt the private key; if it is correct, re-encrypt the key with: \
-         openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD -out NEW",
-    )?;
-    Ok(PrivatePkcs8KeyDer::from(decrypted).into())
 }

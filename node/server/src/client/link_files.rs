@@ -12,16 +12,17 @@ use std::{
 use seedlog_core::{
     broker::mirroring::DialledLink,
     client::{Address, ClientInput, ClientMachine, ClientOutput},
-    config::{OverrideMap, broker_keys, parse_properties},
+    config::{OverrideMap, broker_keys},
     ids::ConnectionId,
     security::{Authenticated, UNAUTHENTICATED_FRAME_BYTES_MAX, jaas_options},
-    sorted::{CollectMap, SortedSet},
+    sorted::SortedSet,
     time::{Instant, Now},
 };
+use seedlog_net::settings_file::read_client_properties;
 use tokio::task::spawn_blocking;
 
 use super::{ClientSecurity, Transport, read_frame};
-use crate::{config::read_text, sys};
+use crate::sys;
 
 const DIRECTORY: &str = broker_keys::SEEDLOG_LINK_CONFIG_DIR.name();
 const SERVERS: &str = "bootstrap.servers";
@@ -62,14 +63,7 @@ impl LinkFiles {
             self.directory.as_ref().map(|it| it.join(&name)),
             link.has_file,
         ) {
-            (Some(path), true) => {
-                let text = read_text(&path)
-                    .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-                Ok(parse_properties(&text)
-                    .into_iter()
-                    .map(|it| (it.name, it.value))
-                    .collect_map())
-            }
+            (Some(path), true) => read_client_properties(&path),
             (None, true) => Err(format!(
                 "a link without --source needs {name} in {DIRECTORY}, which is not set"
             )),
@@ -104,16 +98,12 @@ impl LinkFiles {
         let security = spawn_blocking(move || ClientSecurity::from_properties(copy))
             .await?
             .map_err(io::Error::other)?;
-        for name in security.ignored().iter().filter(|it| *it != SERVERS) {
-            // A broken line turns part of a value into a name.
-            let is_name =
-                name.contains('.') && name.bytes().all(|it| it == b'.' || it.is_ascii_lowercase());
-            let property = if is_name { name } else { "[hidden]" };
+        for property in security.ignored().iter().filter(|it| *it != SERVERS) {
             if self
                 .ignored
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
-                .insert((link.name.clone(), property.to_owned()))
+                .insert((link.name.clone(), property.clone()))
             {
                 tracing::warn!(
                     link = link.name,

@@ -9,6 +9,7 @@ use seedlog_core::{
     security::{SecurityProtocol, jaas_options, listener_setting},
     sorted::{CollectMap, SortedMap},
 };
+use seedlog_net::settings_file::{CURLY_QUOTES, is_curly_quote, is_invisible};
 
 use super::{formatting::unquoted, items, read_text};
 
@@ -205,6 +206,12 @@ fn sections(text: &str) -> Result<SortedMap<String, Vec<String>>, String> {
         (text.chars(), String::new(), None::<(String, Vec<String>)>);
     let fail = |rest: &Chars<'_>, problem: &str| {
         let read = &text[..text.len() - rest.as_str().len()];
+        // Between curly quotes, a password's punctuation is taken for syntax.
+        let is_curly = read
+            .lines()
+            .last()
+            .is_some_and(|it| it.contains(is_curly_quote));
+        let problem = if is_curly { CURLY_QUOTES } else { problem };
         Err(format!("line {}: {problem}", read.lines().count().max(1)))
     };
     while let Some(next) = chars.next() {
@@ -250,6 +257,7 @@ fn sections(text: &str) -> Result<SortedMap<String, Vec<String>>, String> {
                     "expected NAME { MODULE required OPTION=\"VALUE\" ...; };",
                 );
             }
+            _ if is_invisible(next) => pending.push(' '),
             _ => pending.push(next),
         }
     }

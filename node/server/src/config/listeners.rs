@@ -156,6 +156,7 @@ pub(super) fn read(
             );
         }
         check_inter_broker(settings, &clients, problems);
+        check_inter_broker_is_advertised(settings, &clients, advertised.as_deref(), problems);
     } else if let Some(other) = clients.first() {
         problems.add(format!(
             "process.roles=controller: listener {} is not in controller.listener.names, but this node serves no clients; \
@@ -233,27 +234,17 @@ fn advertise(
     problems: &mut Problems,
     notes: &mut Vec<String>,
 ) -> Option<ListenerConfig> {
-    let announced = match advertised {
-        None => &bound,
-        Some(advertised) => {
-            match advertised
-                .iter()
-                .find(|endpoint| endpoint.name == bound.name)
-            {
-                Some(endpoint) => endpoint,
-                None => {
-                    problems.add(format!(
-                        "advertised.listeners lacks {}, which listeners has; add for example {}://localhost:{}",
-                        bound.name, bound.name, bound.port
-                    ));
-                    return None;
-                }
-            }
-        }
-    };
+    let listed = advertised.and_then(|all| all.iter().find(|it| it.name == bound.name));
+    if advertised.is_some() && listed.is_none() {
+        notes.push(format!(
+            "advertised.listeners lacks {}, so that listener gives its own clients the address that it is bound to",
+            bound.name
+        ));
+    }
+    let announced = listed.unwrap_or(&bound);
     let advertised_host = if !is_wildcard(&announced.host) {
         announced.host.clone()
-    } else if advertised.is_some() && !announced.host.is_empty() {
+    } else if listed.is_some() && !announced.host.is_empty() {
         problems.add(format!(
             "advertised.listeners has the non-routable address {}; use a host that clients can reach, for example \
              {}://localhost:{}",
@@ -421,6 +412,28 @@ fn check_inter_broker(settings: &StaticConfig, clients: &[Endpoint], problems: &
         problems.add(format!(
             "inter.broker.listener.name: {name} is not a broker listener; choose one from listeners that is not in \
              controller.listener.names"
+        ));
+    }
+}
+
+/// Other brokers cannot do with a guessed address. A listener for local tools or health checks can.
+fn check_inter_broker_is_advertised(
+    settings: &StaticConfig,
+    clients: &[Endpoint],
+    advertised: Option<&[Endpoint]>,
+    problems: &mut Problems,
+) {
+    let name = settings
+        .text_of(broker_keys::INTER_BROKER_LISTENER_NAME)
+        .or_else(|| settings.text_of(broker_keys::SECURITY_INTER_BROKER_PROTOCOL))
+        .unwrap_or(PLAINTEXT);
+    let named = clients.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+    if let Some(Endpoint { name, port, .. }) = named.or_else(|| clients.first())
+        && advertised.is_some_and(|advertised| !is_named(advertised, name))
+    {
+        problems.add(format!(
+            "advertised.listeners lacks {name}, over which the brokers connect to each other; add for example \
+             {name}://localhost:{port}, or set inter.broker.listener.name"
         ));
     }
 }

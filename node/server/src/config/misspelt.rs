@@ -1,5 +1,7 @@
 //! Finds misspelt security settings. Ignoring them like other unknown settings would leave the node unprotected.
 
+use std::iter;
+
 use seedlog_core::config::{OverrideMap, broker_key, broker_keys};
 
 /// The kind of value with which a setting enables security.
@@ -33,18 +35,48 @@ const PREFIXES: [&str; 7] = [
 
 /// Returns the unknown settings that are meant to enable security.
 pub(super) fn find(settings: &OverrideMap) -> impl Iterator<Item = &str> {
-    let found = settings.iter().filter(|(name, value)| {
-        // The core checks what follows a listener's prefix, if any listener is secured.
-        let is_prefixed = name.starts_with("listener.name.") && !name.contains("author");
-        // A line such as `export NAME=VALUE` is read as a setting named `export`.
-        let mut readings = [(name.as_str(), value.as_str())]
-            .into_iter()
-            .chain(value.split_once(['=', ':']));
-        broker_key(name).is_none()
-            && !is_prefixed
-            && readings.any(|(name, value)| wants_security(name, value, settings))
-    });
+    let found = settings
+        .iter()
+        .filter(|(name, value)| is_security_line(name, value, settings));
     found.map(|(name, _)| name.as_str())
+}
+
+/// Returns whether a setting is unknown, and meant to enable security.
+pub(super) fn is_security_line(name: &str, value: &str, settings: &OverrideMap) -> bool {
+    // The core checks what follows a listener's prefix, if any listener is secured.
+    let is_prefixed = name.starts_with("listener.name.") && !name.contains("author");
+    broker_key(name).is_none()
+        && !is_prefixed
+        && readings(name, value).any(|(name, value)| wants_security(name, value, settings))
+}
+
+/// A line such as `export NAME=VALUE` is read as a setting named `export`, so its value is a setting too.
+pub(super) fn readings<'a>(
+    name: &'a str,
+    value: &'a str,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    iter::once((name, value)).chain(value.split_once(['=', ':']))
+}
+
+/// Returns whether a name is within a typo of a setting's.
+pub(super) fn resembles_setting(name: &str) -> bool {
+    let name = bare_letters(name);
+    let mut known = broker_keys().map(|key| bare_letters(key.name()));
+    known.any(|it| is_near(&name, &it, it.len() / 9))
+}
+
+pub(super) fn is_near(name: &str, other: &str, slips: usize) -> bool {
+    name.len().abs_diff(other.len()) <= slips && strsim::osa_distance(name, other) <= slips
+}
+
+/// Returns the [`letters`] of a name without its [`PREFIXES`].
+pub(super) fn bare_letters(name: &str) -> String {
+    let name = letters(name);
+    let mut bare = name.as_str();
+    while let Some(rest) = PREFIXES.iter().find_map(|it| bare.strip_prefix(it)) {
+        bare = rest;
+    }
+    bare.to_owned()
 }
 
 /// Returns whether `name` is some spelling of a setting that keeps clients out with this value.
@@ -52,16 +84,10 @@ pub(super) fn wants_security(name: &str, value: &str, settings: &OverrideMap) ->
     if name.trim_start_matches("cfg.") == super::lenient::CLIENT_PROTOCOL {
         return false;
     }
-    let name = letters(name);
-    let mut bare = name.as_str();
-    while let Some(rest) = PREFIXES.iter().find_map(|it| bare.strip_prefix(it)) {
-        bare = rest;
-    }
+    let bare = bare_letters(name);
     GUARDS.iter().any(|&(guard, wants, is_ambiguous)| {
-        let slips = guard.len() / 9;
-        let is_near =
-            bare.len().abs_diff(guard.len()) <= slips && strsim::osa_distance(bare, guard) <= slips;
-        (is_near || !is_ambiguous && name.ends_with(guard)) && wants.is_in(value, settings)
+        (is_near(&bare, guard, guard.len() / 9) || !is_ambiguous && bare.ends_with(guard))
+            && wants.is_in(value, settings)
     })
 }
 
@@ -89,7 +115,7 @@ impl Wants {
     }
 }
 
-fn letters(text: &str) -> String {
+pub(super) fn letters(text: &str) -> String {
     let kept = text.chars().filter(char::is_ascii_alphanumeric);
     kept.map(|it| it.to_ascii_lowercase()).collect()
 }

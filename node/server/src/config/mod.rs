@@ -15,11 +15,15 @@ use std::{
 use seedlog_core::{
     broker::{BrokerConfig, Listener, Voter},
     client::Address,
-    config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig, broker_keys},
+    config::{
+        BrokerSettings, ConfigKey, Layers, MemoryBudget, OverrideMap, StaticConfig, broker_key,
+        broker_keys,
+    },
     ids::NodeId,
     planted::PlantedSet,
     protocol::FrameLimits,
 };
+use seedlog_net::settings_file::{check_value, is_invisible};
 
 use crate::{
     files::imported,
@@ -35,12 +39,14 @@ mod formatting;
 mod http;
 mod image;
 mod jaas_file;
+mod leftovers;
 mod lenient;
 mod listeners;
 mod misspelt;
 mod providers;
 mod quorum;
 mod registry;
+mod retention;
 mod scripted;
 mod security;
 mod sources;
@@ -114,7 +120,7 @@ pub enum SettingsError {
     /// An override has no `=`.
     #[error("--override {text}: expected NAME=VALUE, for example --override num.partitions=3")]
     Override {
-        /// The override as it was given.
+        /// The name with which the override begins, if any. The rest may be a secret.
         text: String,
     },
     /// Settings are invalid or unsupported.
@@ -128,7 +134,9 @@ pub struct Problems(Vec<String>);
 
 impl Problems {
     fn add(&mut self, problem: impl Into<String>) {
-        self.0.push(crate::logging::escaped(problem.into()));
+        // A value that differs from a valid one only invisibly would make the message absurd.
+        let shown = escaped_if(&problem.into(), is_invisible);
+        self.0.push(crate::logging::escaped(shown));
     }
 
     /// Returns the reasons.
@@ -161,18 +169,20 @@ impl NodeConfig {
     ) -> Result<Self, SettingsError> {
         let mut problems = Problems::default();
         let mut settings: OverrideMap = settings.into_iter().collect();
+        check_values(&settings)?;
         lenient::normalise(&mut settings);
         let client_protocol = settings.remove(lenient::CLIENT_PROTOCOL);
-        for name in misspelt::find(&settings) {
-            problems.add(format!("{name}: unknown security setting; correct or remove it. Names are in lower case, with dots and no prefix"));
-        }
+        let mut notes = leftovers::take(&mut settings);
+        check_unknown_names(&settings, &mut problems);
         unsupported::take_classes(&mut settings, &mut problems);
         let settings = validated(settings, &mut problems)?;
         unsupported::check(&settings, &mut problems);
         http::check(&settings, &mut problems);
         let roles = Roles::read(&settings);
         let store = tiering::read(&settings, roles, &mut problems);
-        let mut notes = Vec::from_iter(settings.findings().iter().map(ToString::to_string));
+        // Names are ASCII, and a look-alike from another script must be seen to differ.
+        let findings = settings.findings().iter();
+        notes.extend(findings.map(|it| escaped_if(&it.to_string(), |it| !it.is_ascii())));
         let (node_id, mut voters) = quorum::read(&settings, roles, &mut problems);
         let has_peers = voters.len() != 1 || quorum::bootstrap_servers(&settings).len() > 1;
         let listeners = listeners::read(&settings, roles, has_peers, &mut problems, &mut notes);
@@ -308,6 +318,47 @@ impl NodeConfig {
         self.properties.insert(name, list.join(","));
         self.voters = voters.to_vec();
     }
+}
+
+/// Runs first and alone, because the other checks quote values.
+fn check_values(settings: &OverrideMap) -> Result<(), SettingsError> {
+    let mut problems = Problems::default();
+    let known = || broker_keys().map(ConfigKey::name);
+    for (name, value) in settings {
+        if (broker_key(name).is_some() || name.starts_with("listener.name."))
+            && let Err(problem) = check_value(name, value, known())
+        {
+            problems.add(problem);
+        }
+    }
+    if problems.0.is_empty() {
+        Ok(())
+    } else {
+        Err(SettingsError::Refused(problems))
+    }
+}
+
+/// Rejects the unknown names that are meant to guard access or to keep data.
+fn check_unknown_names(settings: &OverrideMap, problems: &mut Problems) {
+    for name in misspelt::find(settings) {
+        problems.add(format!(
+            "{}: unknown security setting; correct or remove it. Names are in lower case, with dots and no prefix",
+            escaped_if(name, |it| !it.is_ascii())
+        ));
+    }
+    retention::check(settings, problems);
+}
+
+fn escaped_if(text: &str, is_escaped: fn(char) -> bool) -> String {
+    let mut shown = String::new();
+    for character in text.chars() {
+        if is_escaped(character) {
+            shown.extend(character.escape_unicode());
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
 }
 
 fn validated(

@@ -4,12 +4,12 @@ use std::{env, path::Path};
 
 use regex_lite::{Captures, Regex};
 use seedlog_core::{
-    config::{OverrideMap, broker_keys},
+    config::{OverrideMap, broker_key, broker_keys, parse_properties},
     sorted::CollectMap,
 };
 use seedlog_net::text_file::bare;
 
-use super::{Problems, file::read_properties, items, read_text};
+use super::{Problems, items, read_text};
 
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
@@ -74,25 +74,57 @@ pub(super) fn resolve(
         .iter_mut()
         .filter(|(_, value)| value.contains("${"))
     {
+        let variable = Regex::new(r"\$\{[A-Z_][A-Z0-9_]*\}").expect("a valid pattern");
+        if defines_passwords(name) && variable.is_match(value) {
+            problems.add(format!(
+                "{name}: a ${{NAME}} is not expanded, and would be a password that anyone can guess; write ${{env:NAME}}, and \
+                 declare that provider in config.providers"
+            ));
+        }
+
         let placeholder =
             Regex::new(r"\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}").expect("a valid pattern");
+        let mut number = 0;
         let resolved = placeholder.replace_all(value, |found: &Captures<'_>| {
+            number += 1;
             let path = Path::new(found.get(2).map_or("", |path| path.as_str()));
             let cause = match classes.get(&found[1]).map(|class| look_up(class.trim(), path, &found[3])) {
                 Some(Ok(value)) => return bare(&value).to_owned(),
                 Some(Err(cause)) => cause,
-                None if matches!(name.as_str(), "log.dirs" | "log.dir") => "config.providers does not declare its provider and class".to_owned(),
-                // It may be part of a password.
+                None if is_security(name) || matches!(name.as_str(), "log.dirs" | "log.dir") => {
+                    "config.providers does not declare its provider and class".to_owned()
+                }
                 None => {
                     notes.push(format!("{name} contains a placeholder of an undeclared config provider, and is used literally"));
                     return found[0].to_owned();
                 }
             };
-            problems.add(format!("{name}: cannot resolve {}: {cause}", &found[0]));
+            // It may be part of a password, or have one as its default.
+            if broker_key(name).is_some_and(|key| !key.kind().is_sensitive()) {
+                problems.add(format!("{name}: cannot resolve {}: {cause}", &found[0]));
+            } else {
+                problems.add(format!("{name}: cannot resolve placeholder {number}: {cause}"));
+            }
             String::new()
         });
         *value = resolved.into_owned();
     }
+}
+
+fn defines_passwords(name: &str) -> bool {
+    name == broker_keys::SEEDLOG_SCRAM_INITIAL_USERS.name()
+        || name.starts_with("listener.name.")
+            && name.ends_with(broker_keys::SASL_JAAS_CONFIG.name())
+}
+
+/// Returns whether a setting holds a secret, or decides who gets in.
+fn is_security(name: &str) -> bool {
+    let is_prefixed = name.starts_with("listener.name.");
+    name == broker_keys::SUPER_USERS.name()
+        || broker_key(name).is_some_and(|key| key.kind().is_sensitive())
+        || ["ssl.", "sasl."]
+            .iter()
+            .any(|it| name.starts_with(it) || is_prefixed && name.contains(it))
 }
 
 fn look_up(class: &str, path: &Path, key: &str) -> Result<String, String> {
@@ -101,9 +133,12 @@ fn look_up(class: &str, path: &Path, key: &str) -> Result<String, String> {
             env::var(key).map_err(|_| "the variable is unset or not UTF-8".to_owned())
         }
         Some("FileConfigProvider") => {
-            let mut file =
-                read_properties(path, &mut Vec::new()).map_err(|error| error.to_string())?;
-            file.remove(key)
+            let text = read_text(path).map_err(|error| error.to_string())?;
+            let found = parse_properties(&text)
+                .into_iter()
+                .rfind(|it| it.name == key);
+            found
+                .map(|it| it.value)
                 .ok_or_else(|| "the file has no such property".to_owned())
         }
         Some("DirectoryConfigProvider") => {

@@ -6,6 +6,7 @@ use seedlog_core::{
     config::{OverrideMap, broker_keys},
     security::SecurityProtocol,
 };
+use seedlog_net::settings_file::is_curly_quote;
 
 use super::{
     Format, LOG_DIR, NodeConfig, Problems, SettingsError, environment, file, image::Image, items,
@@ -127,14 +128,14 @@ fn resolve(
     for text in overrides {
         let (name, value) = text
             .split_once('=')
-            .ok_or_else(|| SettingsError::Override { text: text.clone() })?;
+            .ok_or_else(|| malformed_override(text))?;
         settings.insert(name.trim().to_owned(), value.trim().to_owned());
     }
     for (name, value) in &settings {
-        if matches!(
-            value.trim().as_bytes(),
-            [b'"', .., b'"'] | [b'\'', .., b'\'']
-        ) {
+        let value = value.trim();
+        if matches!(value.as_bytes(), [b'"', .., b'"'] | [b'\'', .., b'\''])
+            || value.starts_with(is_curly_quote) && value.ends_with(is_curly_quote)
+        {
             notes.push(format!("{name}: the quotes are part of the value"));
         }
     }
@@ -142,6 +143,16 @@ fn resolve(
     providers::resolve(&mut settings, problems, notes);
     check_misread_log_dir(&written, &log_dir(&settings), problems);
     Ok(settings)
+}
+
+fn malformed_override(text: &str) -> SettingsError {
+    let names = broker_keys().map(|key| key.name());
+    let name = names
+        .filter(|it| text.starts_with(it))
+        .max_by_key(|it| it.len());
+    SettingsError::Override {
+        text: name.unwrap_or("...").to_owned(),
+    }
 }
 
 fn log_dir(settings: &OverrideMap) -> String {

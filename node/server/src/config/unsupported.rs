@@ -25,9 +25,15 @@ pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
             problems.add(format!("{name}=true: {what}; set it to false or remove it"));
         }
     }
+
+    // In a KRaft file it is a leftover, with a warning. Otherwise each broker would become a cluster of its own.
+    let is_migrating = settings
+        .text("zookeeper.metadata.migration.enable")
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"));
     if settings
         .text("zookeeper.connect")
-        .is_some_and(|value| !value.trim().is_empty())
+        .is_some_and(|value| !value.is_empty())
+        && (is_migrating || settings.text_of(broker_keys::PROCESS_ROLES).is_none())
     {
         problems.add(
             "zookeeper.connect: ZooKeeper is not supported; remove the setting to use the built-in metadata quorum",

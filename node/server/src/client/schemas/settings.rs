@@ -61,7 +61,7 @@ impl RegistrySettings {
             Some((name.to_owned(), value.clone()))
         });
         let own: OverrideMap = own.collect_map();
-        Connector::load(if own.is_empty() { &self.0 } else { &own }, "")
+        Connector::load(if own.is_empty() { &self.0 } else { &own })
     }
 
     /// The Kafka login goes over plain HTTP only if a source property selects it.
