@@ -51,9 +51,11 @@ pub(crate) fn json_list(flags: &mut Flags, flag: &str, key: &str) -> Result<Vec<
         .next();
     let mut document = first
         .unwrap_or(Ok(Value::Null))
-        .map_err(|error| usage(format!("--{flag}: {error}")))?;
-    if document.get("version").is_some_and(|it| it != 1) {
-        return Err(usage(format!("--{flag}: the version must be 1")));
+        .map_err(|error| usage(format!("--{flag}: the file is not JSON: {error}")))?;
+    if let Some(version) = document.get("version").filter(|it| **it != 1) {
+        return Err(usage(format!(
+            "--{flag}: the version must be 1, not {version}"
+        )));
     }
     match document.get_mut(key).map(Value::take) {
         Some(Value::Array(entries)) => Ok(entries),
@@ -76,7 +78,7 @@ pub(crate) fn json_partitions<T>(
         let Some(((topic, index), value)) = entry["topic"].as_str().zip(index).zip(read(&entry))
         else {
             return Err(usage(format!(
-                "--{flag}: entry {number} needs a topic, a partition{fields}"
+                "--{flag}: entry {number} needs a topic, a partition{fields}, with whole numbers that have no quotes: {entry}"
             )));
         };
         if partitions

@@ -19,6 +19,7 @@ mod lifecycle;
 mod link_cutovers;
 mod link_protection;
 mod linking;
+mod saved_files;
 mod schema_cli;
 mod scripting;
 mod share_groups;

@@ -189,6 +189,32 @@ fn schemas_are_registered_listed_shown_and_checked() {
 }
 
 #[test]
+fn a_file_of_records_may_have_a_byte_order_mark_and_blank_lines() {
+    let (shell, _dev) = Shell::with_dev(1);
+    let text = format!("\u{feff}{ORDER}\r\n\r\n");
+    fs::write(shell.directory.path().join("saved"), text).unwrap();
+    shell.ok("seedlog produce orders --schema order.avsc < saved");
+    assert_eq!(
+        shell.ok("seedlog consume orders --from-beginning -e --decode"),
+        ORDER
+    );
+}
+
+#[test]
+fn a_schema_file_may_have_an_upper_case_extension_and_lines_that_end_in_cr() {
+    let (shell, _dev) = Shell::with_dev(1);
+    let text = "syntax = \"proto3\";\r// An order\rmessage Order { string id = 1; }\r";
+    fs::write(shell.directory.path().join("saved.PROTO"), text).unwrap();
+    shell.ok("seedlog schema register a saved.PROTO");
+    assert!(shell.ok("seedlog schema show a").contains("message Order"));
+    shell.exits(
+        ": > none.avsc; seedlog schema register b none.avsc",
+        1,
+        "none.avsc is empty",
+    );
+}
+
+#[test]
 fn each_format_round_trips_and_keeps_ids_as_plain_bytes() {
     let (shell, _dev) = Shell::with_dev(1);
     for (topic, options) in [("avsc", ""), ("proto", "--message Order"), ("json", "")] {

@@ -1,6 +1,10 @@
 //! Splits input into lines of bounded length.
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use encoding_rs::{Encoding, UTF_8};
+
+/// The length of the longest byte order mark.
+const MARK_BYTES_MAX: usize = 3;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Line {
@@ -8,6 +12,8 @@ pub(super) enum Line {
     Whole(Bytes),
     /// Exceeds the limit, with this many bytes so far. The rest is skipped.
     TooLong(usize),
+    /// The input begins with the byte order mark of UTF-16, whose line ends are not single bytes.
+    Utf16,
 }
 
 /// Input that was read and not sent yet.
@@ -24,6 +30,8 @@ pub(super) struct Lines {
     line_max: usize,
     /// The rest of a line that is too long is being dropped.
     is_skipping: bool,
+    /// The input is text, and its start has yet to be checked for a byte order mark.
+    may_have_mark: bool,
 }
 
 impl Lines {
@@ -36,7 +44,13 @@ impl Lines {
             follows_cr: false,
             line_max,
             is_skipping: false,
+            may_have_mark: false,
         }
+    }
+
+    /// Takes a byte order mark at the start of the input for no part of the first line.
+    pub(super) const fn expect_mark(&mut self) {
+        self.may_have_mark = true;
     }
 
     pub(super) fn push(&mut self, chunk: &[u8]) {
@@ -49,6 +63,20 @@ impl Lines {
     }
 
     pub(super) fn next(&mut self) -> Option<Line> {
+        if self.may_have_mark {
+            // A short line must not wait for the next one.
+            let has_line = self.ended || self.buffer.iter().any(|it| b"\r\n".contains(it));
+            if self.buffer.len() < MARK_BYTES_MAX && !has_line {
+                return None;
+            }
+            self.may_have_mark = false;
+            match Encoding::for_bom(&self.buffer) {
+                Some((encoding, length)) if encoding == UTF_8 => self.buffer.advance(length),
+                Some(_) => return Some(Line::Utf16),
+                None => {}
+            }
+        }
+
         if !self.buffer.is_empty()
             && std::mem::take(&mut self.follows_cr)
             && self.buffer[0] == b'\n'
@@ -121,6 +149,20 @@ mod tests {
                 ["a", "", "b", "", "c", "", "d"].map(whole),
                 "chunks of {size}"
             );
+        }
+    }
+
+    #[test]
+    fn only_the_first_byte_order_mark_is_dropped_however_it_arrives() {
+        let input = "\u{feff}a\n\u{feff}b\n".as_bytes();
+        for size in 1..=input.len() {
+            let (mut lines, mut found) = (Lines::new(100, false), Vec::new());
+            lines.expect_mark();
+            for chunk in input.chunks(size) {
+                lines.push(chunk);
+                found.extend(std::iter::from_fn(|| lines.next()));
+            }
+            assert_eq!(found, ["a", "\u{feff}b"].map(whole), "chunks of {size}");
         }
     }
 

@@ -23,6 +23,7 @@ use seedlog_core::{
     ids::TopicName,
     protocol::ErrorCode,
 };
+use seedlog_net::settings_file::is_invisible;
 use seedlog_server::client::{Driver, DriverEvent, Unsent};
 use tokio::sync::mpsc;
 
@@ -75,7 +76,10 @@ async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
         console.client.apply(&mut client);
     }
     let (config, is_idempotent) = args.config();
-    let lines = Lines::new(config.max_request_size, args.encoding.raw);
+    let mut lines = Lines::new(config.max_request_size, args.encoding.raw);
+    if args.console.is_none() && !args.encoding.raw {
+        lines.expect_mark();
+    }
     let producer = if is_idempotent {
         Producer::idempotent(client, config.clone(), Idempotence::IfSupported).expect("acks is all")
     } else {
@@ -195,7 +199,12 @@ impl Work<'_> {
             let record = match self.waiting.take() {
                 Some(record) => record,
                 None => match lines.next() {
-                    Some(Line::Whole(line)) => self.record(&line)?,
+                    Some(Line::Whole(line)) => match self.record(&line) {
+                        // Editors leave blank lines. A failure would make a script send all earlier lines again.
+                        Err(_) if self.args.console.is_none() && is_blank(&line) => continue,
+                        record => record?,
+                    },
+                    Some(Line::Utf16) => return Err(CommandError::Message(UTF_16.into())),
                     Some(Line::TooLong(size)) => {
                         self.next += 1;
                         self.on_too_large(size)?;
@@ -331,6 +340,11 @@ impl Work<'_> {
     }
 }
 
+fn is_blank(line: &[u8]) -> bool {
+    let is_blank = |it: char| it.is_whitespace() || is_invisible(it);
+    str::from_utf8(line).is_ok_and(|it| it.chars().all(is_blank))
+}
+
 /// Why reading stopped.
 enum Ended {
     Input,
@@ -371,3 +385,6 @@ fn read_input() -> mpsc::Receiver<io::Result<Bytes>> {
 
 /// Reading pauses at this many unsent bytes.
 const UNSENT_MAX: usize = 1 << 20;
+
+const UTF_16: &str = "the input is UTF-16, and nothing was sent; save it as UTF-8, or pipe it through \
+                      `iconv -f UTF-16 -t UTF-8`. For binary input, pass --raw";

@@ -161,7 +161,20 @@ fn reference(text: &str) -> Result<Reference, &'static str> {
 fn read(file: &Path, schema_type: Option<&str>) -> Result<Definition, CommandError> {
     let shown = file.display();
     let text = read_text(file).map_err(|error| failure(format!("cannot read {shown}: {error}")))?;
-    let schema_type = match (schema_type, file.extension().and_then(|it| it.to_str())) {
+    if text.trim().is_empty() {
+        return Err(failure(format!("{shown} is empty")));
+    }
+    // Only LF ends a `//` comment, which would otherwise swallow the rest of a file whose lines end in CR.
+    let text = if text.contains('\n') {
+        text
+    } else {
+        text.replace('\r', "\n")
+    };
+
+    let extension = file
+        .extension()
+        .map(|it| it.to_string_lossy().to_lowercase());
+    let schema_type = match (schema_type, extension.as_deref()) {
         (Some(given), _) => given,
         (None, Some("avsc" | "avro")) => "AVRO",
         (None, Some("proto")) => "PROTOBUF",

@@ -56,7 +56,8 @@ impl Encoder {
     }
 
     pub fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
-        serde_json::from_slice::<Value>(json).map_err(|error| format!("invalid JSON: {error}"))?;
+        serde_json::from_slice::<Value>(json)
+            .map_err(|error| format!("invalid JSON: {error}; each line must be one whole value"))?;
         let text = String::from_utf8_lossy(json);
         match self.schema.encode_text(&text, self.message.as_deref()) {
             Ok(payload) => Ok(frame(self.id, &payload)),

@@ -4,6 +4,7 @@
 
 mod delete;
 mod describe;
+mod offset_file;
 mod reset;
 
 use std::{

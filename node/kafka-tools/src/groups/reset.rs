@@ -19,8 +19,8 @@ use seedlog_core::{
 };
 
 use super::{
-    Groups, NAME_WIDTH, committed, description, is_missing, named_partitions, print_problem,
-    print_row, target, width,
+    Groups, NAME_WIDTH, committed, description, is_missing, named_partitions,
+    offset_file::read_csv, print_problem, print_row, target, width,
 };
 use crate::{
     Flags, ToolError,
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// The new offsets of each group.
-type Plans = BTreeMap<String, ByPartition<i64>>;
+pub(super) type Plans = BTreeMap<String, ByPartition<i64>>;
 
 /// Where the offsets go. Each is then moved into its log's range, except for the current one.
 enum Position {
@@ -175,7 +175,11 @@ impl Position {
                     .copied()
                     .ok_or_else(|| failure(format!("nothing was reset: {partition} {problem}")))
             };
-            let unavailable = "does not exist or has no leader";
+            let unavailable = if partition.topic.to_string().contains(' ') {
+                "does not exist; in a file, a blank after a comma is part of the topic's name"
+            } else {
+                "does not exist or has no leader"
+            };
             let (start, end) = (get(&starts, unavailable)?, get(&ends, unavailable)?);
             let in_range = |offset: i64| offset.max(start).min(end);
             let offset = match self {
@@ -239,61 +243,6 @@ pub(crate) fn duration_ms(text: &str) -> Option<i64> {
     millis
         .reduce(|sum, part| sum + part)
         .map(|it| it.round() as i64)
-}
-
-/// Reads lines of `GROUP,TOPIC,PARTITION,OFFSET`. With one `--group`, all of them may omit it.
-fn read_csv(text: &str, only_group: Option<&String>) -> Result<Plans, ToolError> {
-    let lines = || text.trim_end_matches('\n').split('\n').map(csv_fields);
-    let first = lines().next().flatten();
-    let implied = only_group.filter(|_| first.is_some_and(|it| it.len() == 3));
-    let read = |fields: Vec<String>| {
-        let fields = Vec::from_iter(implied.cloned().into_iter().chain(fields));
-        let [group, topic, index, offset] = fields.try_into().ok()?;
-        let partition = TopicPartition::new(&topic, index.trim().parse().ok()?);
-        Some((group, partition, offset.trim().parse::<i64>().ok()?))
-    };
-    let mut plans = Plans::new();
-    for (number, fields) in (1..).zip(lines()) {
-        let invalid = |problem: &str| usage(format!("--from-file: line {number} {problem}"));
-        let row = fields.and_then(read);
-        let (group, partition, offset) =
-            row.ok_or_else(|| invalid("is not of the form GROUP,TOPIC,PARTITION,OFFSET"))?;
-        // -1 often stands for "none" or "latest", and must not move a group to the start.
-        if offset < 0 {
-            return Err(invalid("has a negative offset: Invalid negative offset"));
-        }
-        plans.entry(group).or_default().insert(partition, offset);
-    }
-    Ok(plans)
-}
-
-/// Splits a line at the commas outside of quotes. Blanks belong to a field, and one comma may end the line.
-fn csv_fields(line: &str) -> Option<Vec<String>> {
-    let (mut fields, mut rest) = (Vec::new(), line.trim_end_matches('\r'));
-    while !rest.is_empty() {
-        let Some(mut quoted) = rest.strip_prefix('"') else {
-            let (field, tail) = rest.split_once(',').unwrap_or((rest, ""));
-            fields.push(field.to_owned());
-            rest = tail;
-            continue;
-        };
-        let mut parts = Vec::new();
-        let tail = loop {
-            let (part, tail) = quoted.split_once('"')?;
-            parts.push(part);
-            match tail.strip_prefix('"') {
-                Some(more) => quoted = more,
-                None => break tail.trim_start(),
-            }
-        };
-        fields.push(parts.join("\""));
-        rest = if tail.is_empty() {
-            tail
-        } else {
-            tail.strip_prefix(',')?
-        };
-    }
-    Some(fields)
 }
 
 fn rows(plans: &Plans) -> impl Iterator<Item = [String; 4]> {
