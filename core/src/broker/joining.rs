@@ -86,6 +86,10 @@ impl Broker {
                 }
                 ClusterEvent::Registered => self.on_registered(),
                 ClusterEvent::Unfenced => self.on_unfenced(),
+                ClusterEvent::HandOver(requests) => {
+                    let (replicas, mut env) = self.replicas();
+                    replicas.hand_over(&mut env, requests);
+                }
                 ClusterEvent::MayStop => self.on_may_stop(),
                 ClusterEvent::CallReplica(node, (id, kind), call) => {
                     let caller = Caller::Replica(id, kind);

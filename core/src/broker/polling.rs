@@ -71,6 +71,7 @@ impl Broker {
         // Before metadata changes: a log's directory was matched against the current topics.
         busy |= self.settle_partitions();
         if polls_control || (busy && self.has_control_work()) {
+            busy |= self.maybe_request_shutdown();
             busy |= self.settle_cluster();
             busy |= self.settle_stored_access();
             busy |= self.settle_liveness();

@@ -1,13 +1,16 @@
-//! Controlled shutdown: moves leaderships, completes requests, closes logs, then writes checkpoints and the clean-shutdown marker.
-//! Each step is durable before the next.
+//! Controlled shutdown: lets followers catch up, moves leaderships, completes requests, closes logs, then writes checkpoints and the
+//! clean-shutdown marker. Each step is durable before the next.
 
 use super::{Broker, Effect, Stage};
 use crate::{
-    capacity::Capacity, event::Event, replication::SlotId, sorted::SortedSet, time::Instant,
+    capacity::Capacity, event::Event, planted::Planted, replication::SlotId, sorted::SortedSet,
+    time::Instant,
 };
 
 /// How long the controller may take to move leaderships to other brokers.
 const HANDOVER_MS_MAX: u64 = 15_000;
+/// How much of that time the followers may take to fetch the `acks=1` records. It outlasts the default session of a silent one.
+const CATCH_UP_MS_MAX: u64 = 10_000;
 /// How long shutdown waits for a controller to be elected. Container runtimes kill after ten seconds; an election takes one or
 /// two, and the handover little more.
 const LEADERLESS_MS_MAX: u64 = 5_000;
@@ -20,9 +23,11 @@ const CLOSING_MS_MAX: u64 = 10_000;
 
 #[derive(Debug)]
 pub(super) enum Stopping {
-    /// The controller moves this broker's leaderships to others; requests are served as before.
+    /// The controller moves this broker's leaderships to others; requests are served as before, except for `acks=1` writes.
     MovingLeaderships {
         since: Instant,
+        /// When the controller is asked although followers are behind; `None` once it has been asked.
+        catch_up_until: Option<Instant>,
         /// After this, shutdown continues and the partitions still led here are leaderless for a while.
         until: Instant,
     },
@@ -50,7 +55,12 @@ pub(super) enum Stopping {
 impl Stopping {
     pub(super) const fn deadline(&self) -> Option<Instant> {
         match self {
-            Self::MovingLeaderships { until, .. } | Self::Draining { until } => Some(*until),
+            Self::MovingLeaderships {
+                catch_up_until: Some(until),
+                ..
+            }
+            | Self::MovingLeaderships { until, .. }
+            | Self::Draining { until } => Some(*until),
             Self::Closing { until, .. } => *until,
             Self::Checkpointing | Self::WritingMarker | Self::Done => None,
         }
@@ -78,15 +88,37 @@ impl Broker {
         let now = self.now;
         match &mut self.cluster {
             Some(cluster) if self.config.is_broker() && cluster.has_other_brokers() => {
-                cluster.shut_down(now);
                 (self.liveness).watch_voters(now.instant, &self.config, cluster);
                 self.replicas.logs().begin_handover();
-                let until = now.instant.plus_millis(HANDOVER_MS_MAX);
-                let since = now.instant;
-                self.stage = Stage::Stopping(Stopping::MovingLeaderships { since, until });
+                self.stage = Stage::Stopping(Stopping::MovingLeaderships {
+                    since: now.instant,
+                    catch_up_until: Some(now.instant.plus_millis(CATCH_UP_MS_MAX)),
+                    until: now.instant.plus_millis(HANDOVER_MS_MAX),
+                });
+                let (replicas, mut env) = self.replicas();
+                replicas.begin_catch_up(&mut env);
             }
             _ => self.begin_draining(DRAIN_MS_MAX),
         }
+    }
+
+    /// Requests the controlled shutdown once that loses no acknowledged record. Returns whether it did.
+    pub(super) fn maybe_request_shutdown(&mut self) -> bool {
+        let (Stage::Stopping(Stopping::MovingLeaderships { catch_up_until, .. }), Some(cluster)) =
+            (&mut self.stage, &mut self.cluster)
+        else {
+            return false;
+        };
+        let is_ready = self.replicas.partitions().is_caught_up()
+            || self.config.planted.has(Planted::SHUTDOWN_WITHOUT_CATCH_UP);
+        let now = self.now;
+        let is_due = catch_up_until
+            .take_if(|until| is_ready || *until <= now.instant)
+            .is_some();
+        if is_due {
+            cluster.shut_down(now);
+        }
+        is_due
     }
 
     /// The controller has approved the shutdown.
@@ -124,7 +156,7 @@ impl Broker {
             {
                 self.finish_stop();
             }
-            Stopping::MovingLeaderships { since, until } => {
+            Stopping::MovingLeaderships { since, until, .. } => {
                 if *until <= now || self.is_handover_in_vain(*since) {
                     self.begin_draining(ABANDONED_DRAIN_MS_MAX);
                     self.step_stopping();

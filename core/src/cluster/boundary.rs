@@ -11,7 +11,7 @@ use crate::{
     ids::{NodeId, Offset, Uuid},
     logdir::{BootstrapDenial, files::MetaProperties},
     peer,
-    protocol::{ErrorCode, messages::AlterPartitionResponseData},
+    protocol::{ErrorCode, messages::AlterPartitionResponseData, private::HandoverRequests},
     raft,
     storage::Owner,
 };
@@ -58,6 +58,8 @@ pub(crate) enum ClusterEvent {
     /// This broker has replayed its own registration.
     Registered,
     Unfenced,
+    /// The controller wants other leaders for these partitions.
+    HandOver(HandoverRequests),
     /// The controller has approved the shutdown.
     MayStop,
     /// The controller's response to a request.

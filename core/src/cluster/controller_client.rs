@@ -224,6 +224,7 @@ impl Cluster {
             }
             (Purpose::Heartbeat, AnyReply::Public(ControllerReply::BrokerHeartbeat(reply))) => {
                 self.take_relayed_defaults(&reply);
+                self.take_handovers(&reply);
                 let registration = self.registration.as_mut();
                 if registration.is_some_and(|known| known.on_heartbeat(now.instant, &reply)) {
                     self.events.push_back(ClusterEvent::MayStop);

@@ -16,6 +16,7 @@ mod controller_wire;
 mod envelopes;
 mod failures;
 mod features;
+mod handovers;
 mod health;
 pub(crate) mod mirrors;
 pub(crate) mod publishing;

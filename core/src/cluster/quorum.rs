@@ -199,6 +199,7 @@ impl Cluster {
         self.report_remote_logs(&records);
         self.report_mirrors(&records);
         self.report_credentials(&records);
+        self.watch_for_handovers(&records);
         self.on_image_changed()
     }
 

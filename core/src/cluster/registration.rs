@@ -15,7 +15,7 @@ use crate::{
     protocol::{
         ErrorCode, KafkaString,
         messages::registration::{Feature, Listener},
-        private::{BrokerHealth, Carrier, CurrentEpoch, ReplacedEpoch},
+        private::{BrokerHealth, Carrier, CurrentEpoch, HandoverSupport, ReplacedEpoch},
     },
     security::SecurityProtocol,
     time::Instant,
@@ -225,6 +225,7 @@ impl Registration {
             want_shut_down: self.wants_shut_down,
             ..BrokerHeartbeatRequestData::default()
         };
+        request.set_payload(&HandoverSupport);
         if self.is_disk_stalled {
             request.want_fence = true;
             request.set_payload(&BrokerHealth::STALLED_DISK);

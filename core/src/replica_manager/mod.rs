@@ -8,6 +8,7 @@ mod configs;
 mod event;
 mod fetchers;
 mod full_disk;
+mod handovers;
 mod journaling;
 mod log_manager;
 mod mirroring;

@@ -152,6 +152,8 @@ planted! {
     B141 SILENCE_MEANS_REVOKED "A heartbeat that omits the owned partitions counts as owning none.",
     B07 REMOVED_FOLLOWER_REMEMBERED "A leader keeps a removed replica's progress, and trusts it when the replica is added again.",
     B120 REASSIGNMENT_ENDS_EARLY "A reassignment removes the old replicas before the new ones are in the ISR.",
+    B270 ELECTION_WITHOUT_HANDOVER "The controller replaces a live leader without asking it to let the ISR catch up.",
+    B271 SHUTDOWN_WITHOUT_CATCH_UP "A stopping broker gives up its leaderships before the ISRs have caught up.",
     B121 REMOVED_REPLICA_STAYS_FLUSHED "The flushed offset of a removed replica survives, and is applied to its successor.",
     B130 LAST_REPLICA_DISCARDED "A corrupt replica is set aside although no other replica leads.",
     B131 OFFLINE_REPLICA_ELIGIBLE "An offline replica stays among the eligible leader replicas.",

@@ -11,6 +11,7 @@ mod conveniences;
 mod elections;
 mod faults;
 mod groups;
+mod handovers;
 mod healing;
 mod ineffective_acls;
 mod inspection;

@@ -1,8 +1,8 @@
 //! The operator's commands to the balancer.
 
 use super::{
-    Balancer, awaited_broker, begin_rebalance, is_active, is_automatic, moves_in_progress, name,
-    plan::Plan,
+    Balancer, awaited_broker, begin_automatic_rebalance, is_active, is_automatic,
+    moves_in_progress, name, plan::Plan,
 };
 use crate::{
     controller::{
@@ -27,6 +27,7 @@ impl Balancer {
         context: &DecisionContext<'_>,
         command: BalanceCommand,
     ) -> Result<Decision<BalanceReport>, String> {
+        self.review_automatic_run(image, context);
         let mut goals = image.balancing().clone();
         let (include_manual, dry_run) = match command {
             BalanceCommand::Status => {
@@ -48,13 +49,13 @@ impl Balancer {
                         "broker {down} is down; start it or decommission it first"
                     ));
                 }
-                begin_rebalance(image, &mut goals);
+                goals.is_rebalancing = true;
                 (include_manual, dry_run)
             }
             BalanceCommand::Decommission { broker, dry_run } => {
                 drain(image, &mut goals, broker)?;
                 if is_automatic(image, context) {
-                    begin_rebalance(image, &mut goals);
+                    begin_automatic_rebalance(image, &mut goals);
                 }
                 (false, dry_run)
             }

@@ -190,6 +190,13 @@ impl<'racks> Layout<'racks> {
         }
     }
 
+    /// Keeps the partitions that have one replica where they are.
+    pub(super) fn pin_single_replicas(&mut self) {
+        for assignment in &mut self.assignments {
+            assignment.is_movable &= assignment.to.len() > 1;
+        }
+    }
+
     /// Moves replicas from the fullest to the emptiest broker until no allowed move narrows a gap.
     pub(super) fn level_replicas(&mut self) {
         let mut hosted: SortedMap<NodeId, VecDeque<usize>> = SortedMap::new();

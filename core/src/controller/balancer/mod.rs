@@ -1,17 +1,21 @@
 //! The active controller's balancer: completes reassignments, and starts the moves of rebalances and decommissions.
 //!
 //! Only the goals are in the metadata log. A plan is derived from the image, so a new controller continues by planning again.
+//! A requested rebalance is `is_rebalancing`. An automatic one lasts while an active broker is `joining`, and moves no partition that
+//! has one replica: nobody has said that the new broker will stay.
+//!
 //! The balancer runs after metadata changes and has no timer while it has nothing to do.
 
 mod commands;
 mod growth;
+mod handovers;
 mod layout;
 mod plan;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use self::growth::internal_partitions_to_grow;
-use self::plan::Plan;
+use self::{handovers::Handovers, plan::Plan};
 use super::{
     Capability,
     decide::{DecisionContext, complete_reassignments, start_move, unregister_broker},
@@ -33,6 +37,9 @@ const UNREGISTER_DELAY_MS: u64 = 5_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Balancer {
+    pub(super) handovers: Handovers,
+    /// Whether the last step found an automatic rebalance in progress.
+    is_automatic_run: bool,
     /// Reassignments that may have become ready to complete.
     changed: SortedSet<TopicIdPartition>,
     /// Brokers that registered for the first time in this turn.
@@ -66,11 +73,11 @@ impl Balancer {
         match record {
             Record::PartitionChange(change) => {
                 let key = TopicIdPartition::new(change.topic_id, change.partition_id);
-                let is_reassigning = image
-                    .partition_at(key)
-                    .is_some_and(PartitionImage::is_reassigning);
-                if is_reassigning || change.replicas.is_some() {
-                    self.changed.insert(key);
+                if let Some(partition) = image.partition_at(key) {
+                    self.handovers.observe(partition, change);
+                    if partition.is_reassigning() || change.replicas.is_some() {
+                        self.changed.insert(key);
+                    }
                 }
                 // A drained broker may stay registered for long, and then no partition concerns the balancer.
                 self.is_dirty |= !self.is_done(goals);
@@ -89,9 +96,13 @@ impl Balancer {
                 .changed
                 .extend(image.reassignments().map(|(key, _)| key)),
             // An ISR member is fit again.
-            Record::BrokerRegistrationChange(_) => self
-                .changed
-                .extend(image.reassignments().map(|(key, _)| key)),
+            Record::BrokerRegistrationChange(change) => {
+                self.changed
+                    .extend(image.reassignments().map(|(key, _)| key));
+                if goals.joining.contains(&change.broker_id) {
+                    self.plan = None;
+                }
+            }
             Record::Balancing(_) | Record::ManualAssignment(_) => self.plan = None,
             // These are frequent and move no replica. While a goal is out of reach, each would cause a new plan.
             Record::NoOp(_)
@@ -127,7 +138,7 @@ impl Balancer {
 
     fn is_done(&self, goals: &BalancingV1) -> bool {
         let drained = self.plan.as_ref().map_or(0, |plan| plan.drained.len());
-        !goals.is_rebalancing && drained == goals.draining.len()
+        !goals.is_rebalancing && !self.is_automatic_run && drained == goals.draining.len()
     }
 
     /// Returns the records that belong in the same batch as this turn's decisions.
@@ -140,7 +151,8 @@ impl Balancer {
         if !self.changed.is_empty() {
             let count = Capacity::BalancerSlice.fit(context.planted, self.changed.len());
             let keys = std::iter::from_fn(|| self.changed.pop_first());
-            records = complete_reassignments(image, context, keys.take(count));
+            let completions = complete_reassignments(image, context, keys.take(count));
+            records = self.handovers.defer(image, context, completions);
             records.extend(growth::raise_min_isr(
                 image,
                 &context.layers(image),
@@ -154,7 +166,7 @@ impl Balancer {
             records.push(goals.into());
         } else if std::mem::take(&mut self.may_grow) && should_grow(image, context) {
             let mut goals = image.balancing().clone();
-            begin_rebalance(image, &mut goals);
+            begin_automatic_rebalance(image, &mut goals);
             records.push(goals.into());
         }
         records
@@ -184,22 +196,22 @@ impl Balancer {
         self.step_at = None;
         let mut goals = image.balancing().clone();
         goals.joining.retain(|id| image.broker(*id).is_some());
-        if goals.joining.iter().any(|id| is_active(image, *id)) && is_automatic(image, context) {
-            begin_rebalance(image, &mut goals);
-            return vec![goals.into()];
-        }
+        self.review_automatic_run(image, context);
         let mut records = self.start_moves(image, context);
+        let is_handing_over = !self.handovers.is_idle(image);
         let is_moving = || {
-            moves_in_progress(image)
-                .any(|(_, partition)| awaited_broker(image, partition).is_none())
+            is_handing_over
+                || moves_in_progress(image)
+                    .any(|(_, partition)| awaited_broker(image, partition).is_none())
         };
         if records.is_empty() && !self.is_done(&goals) && (self.plan.is_none() || !is_moving()) {
             let plan = Plan::new(image, context, &goals, false);
-            if goals.is_rebalancing
+            if (goals.is_rebalancing || self.is_automatic_run)
                 && plan.moves.is_empty()
+                && !is_handing_over
                 && moves_in_progress(image).next().is_none()
             {
-                goals.is_rebalancing = false;
+                (goals.is_rebalancing, self.is_automatic_run) = (false, false);
                 // Brokers that are down were left out of the plan.
                 goals.joining = image
                     .brokers()
@@ -219,6 +231,14 @@ impl Balancer {
             records.push(goals.into());
         }
         records
+    }
+
+    /// An automatic rebalance also begins and ends with a setting or a fencing, which leave the goals as they are.
+    fn review_automatic_run(&mut self, image: &MetadataImage, context: &DecisionContext<'_>) {
+        let is_running = rebalances_automatically(image, context, image.balancing());
+        if std::mem::replace(&mut self.is_automatic_run, is_running) != is_running {
+            self.plan = None;
+        }
     }
 
     /// Starts the planned moves whose destinations are up and have a free slot.
@@ -262,7 +282,7 @@ impl Balancer {
             records.extend(start_move(image, context, planned.key, &planned.to));
             false
         });
-        records
+        self.handovers.defer(image, context, records)
     }
 
     /// Returns the drained brokers that have stopped. A voter stays registered: it would exit if it were only partitioned.
@@ -297,13 +317,21 @@ fn should_grow(image: &MetadataImage, context: &DecisionContext<'_>) -> bool {
     let usable = brokers.filter(|id| is_active(image, **id) && !image.is_draining(**id));
     image.supports(Capability::Reassignment)
         && !image.balancing().is_rebalancing
+        && !rebalances_automatically(image, context, image.balancing())
         && is_automatic(image, context)
         && growth::count_short(image, &context.layers(image), usable.count()) > 0
 }
 
-fn begin_rebalance(image: &MetadataImage, goals: &mut BalancingV1) {
-    goals.is_rebalancing = true;
-    goals.joining.retain(|id| !is_active(image, *id));
+fn begin_automatic_rebalance(image: &MetadataImage, goals: &mut BalancingV1) {
+    goals.joining = image.brokers().keys().copied().collect();
+}
+
+fn rebalances_automatically(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    goals: &BalancingV1,
+) -> bool {
+    goals.joining.iter().any(|id| is_active(image, *id)) && is_automatic(image, context)
 }
 
 fn moves_in_progress(

@@ -3,7 +3,7 @@
 use super::{
     growth, is_active,
     layout::{Assignment, Layout},
-    name,
+    name, rebalances_automatically,
 };
 use crate::{
     controller::{
@@ -36,6 +36,8 @@ impl Plan {
             drained: goals.draining.clone(),
             ..Self::default()
         };
+        let is_rebalancing =
+            goals.is_rebalancing || rebalances_automatically(image, context, goals);
         let mut assignments = Vec::with_capacity(image.partition_count());
         for topic in image.topics() {
             for (index, partition) in (0..).zip(topic.partitions()) {
@@ -50,7 +52,7 @@ impl Plan {
                     ));
                 }
                 let is_movable =
-                    goals.is_rebalancing && is_online && (include_manual || !image.is_manual(key));
+                    is_rebalancing && is_online && (include_manual || !image.is_manual(key));
                 assignments.push(Assignment {
                     key,
                     to: from.clone(),
@@ -82,6 +84,9 @@ impl Plan {
             }
         }
         layout.grow(&growth::wanted_factors(image, &context.layers(image), left));
+        if !goals.is_rebalancing {
+            layout.pin_single_replicas();
+        }
         layout.level_replicas();
         layout.level_leaders();
         plan.moves = layout.into_moves();

@@ -17,7 +17,7 @@ use crate::{
         },
         records::PartitionChangeV1,
     },
-    ids::{Epoch, NodeId},
+    ids::{Epoch, NodeId, TopicIdPartition},
     planted::Planted,
     sorted::SortedSet,
 };
@@ -32,6 +32,17 @@ const MEMBER_EPOCHS_SINCE: i16 = 3;
 pub fn alter_partition(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
+    request: &AlterPartitionRequestData,
+    version: i16,
+) -> Result<Decision<AlterPartitionResponseData>, ApiError> {
+    alter_partition_for(image, context, &|_| None, request, version)
+}
+
+/// Like [`alter_partition`], where `successor` names the replica that waits for a partition's leader to resign.
+pub(in crate::controller) fn alter_partition_for(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    successor: &dyn Fn(TopicIdPartition) -> Option<NodeId>,
     request: &AlterPartitionRequestData,
     version: i16,
 ) -> Result<Decision<AlterPartitionResponseData>, ApiError> {
@@ -53,7 +64,9 @@ pub fn alter_partition(
                 if !altered.insert((alteration.topic.id(), requested.partition_index)) {
                     return Err(ErrorCode::InvalidUpdateVersion);
                 }
-                let change = alteration.decide(election_config.of(alteration.topic));
+                let change = alteration
+                    .elect_successor(successor)
+                    .or_else(|| alteration.decide(election_config.of(alteration.topic)));
                 let now = change.as_ref().map_or_else(
                     || alteration.partition.clone(),
                     |change| alteration.partition.merged(change),
@@ -123,6 +136,8 @@ struct Alteration<'image> {
     partition_id: i32,
     isr: Vec<NodeId>,
     leader_recovering: bool,
+    /// Whether the leader has named every member's broker epoch, which one whose log is offline cannot.
+    knows_members: bool,
 }
 
 impl<'image> Alteration<'image> {
@@ -175,6 +190,22 @@ impl<'image> Alteration<'image> {
             partition_id,
             isr: members.iter().map(|member| member.id).collect(),
             leader_recovering,
+            knows_members: members.iter().all(|member| member.epoch != -1),
+        })
+    }
+
+    /// Completes a planned leader change. The leader that resigns for it is healthy, so it stays in the ISR.
+    fn elect_successor(
+        &self,
+        successor: &dyn Fn(TopicIdPartition) -> Option<NodeId>,
+    ) -> Option<PartitionChangeV1> {
+        if self.isr.contains(&self.partition.leader) || !self.knows_members {
+            return None;
+        }
+        let key = TopicIdPartition::new(self.topic.id(), self.partition_id);
+        Some(PartitionChangeV1 {
+            leader: Some(successor(key).filter(|id| self.isr.contains(id))?),
+            ..PartitionChangeV1::none(key.topic_id, key.partition)
         })
     }
 

@@ -68,7 +68,7 @@ impl<'image> ElectionConfigReader<'image> {
 }
 
 /// Returns whether a broker may lead a partition: it is active, and the directory of its replica is online.
-pub(super) fn may_lead(
+pub(in crate::controller) fn may_lead(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     partition: &PartitionImage,

@@ -61,7 +61,9 @@ pub(crate) use self::{
 };
 
 pub(super) use self::{
+    alter_partition::alter_partition_for,
     elect_leaders::elect_leaders_by,
+    election_config::may_lead,
     log_election::LogReports,
     reassignments::{alter_reassignments, list_reassignments},
     replica_set::{complete_reassignments, start_move},

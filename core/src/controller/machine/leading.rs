@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::work::WorkQueue;
+use super::{handovers::PendingElection, work::WorkQueue};
 use crate::{
     controller::{
         AnyReply,
@@ -37,6 +37,8 @@ pub(super) struct ActiveState {
     pub(super) releases: SortedMap<NodeId, Release>,
     pub(super) work: WorkQueue,
     pub(super) balancer: Balancer,
+    /// In the order of their deadlines.
+    pub(super) elections: Vec<PendingElection>,
     pub(super) log_reports: LogReports,
     /// This turn's records that have not been emitted yet; they end at [`Self::log_end`].
     open: Vec<Record>,
@@ -64,6 +66,7 @@ impl ActiveState {
             speculative,
             reports: SortedMap::new(),
             releases: SortedMap::new(),
+            elections: Vec::new(),
             log_reports: LogReports::default(),
             begins_at: log_end,
             log_end,
@@ -211,6 +214,7 @@ impl ActiveState {
     /// Returns the tickets of all requests that await a reply.
     pub(super) fn into_tickets(self) -> impl Iterator<Item = Ticket> {
         let parked = self.parked.into_iter().map(|(_, ticket, _)| ticket);
-        parked.chain(self.work.into_tickets())
+        let elections = self.elections.into_iter().map(|it| it.ticket());
+        parked.chain(elections).chain(self.work.into_tickets())
     }
 }

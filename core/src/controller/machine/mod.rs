@@ -18,6 +18,7 @@
 //! - identify a committed batch by its base offset.
 
 mod brokers;
+mod handovers;
 mod leading;
 mod link_leases;
 mod links;
@@ -30,15 +31,17 @@ use std::collections::VecDeque;
 
 use rand_chacha::ChaCha12Rng;
 
-use self::{leading::ActiveState, link_leases::LinkLeases, work::WorkQueue};
+use self::{
+    handovers::PendingElection, leading::ActiveState, link_leases::LinkLeases, work::WorkQueue,
+};
 use super::{
     AnyReply, AnyRequest,
     batch_size::{BatchSize, fits_one_batch, separable_prefix},
     decide::{
         Decision, DecisionContext, EXCESSIVELY_LARGE, Sweep, acls, allocate_producer_ids,
-        alter_configs, alter_partition, assign_replicas_to_dirs, auto_create_topics, client_quotas,
-        create_partitions, create_topics, credentials::alter_credentials, delete_topics,
-        elect_leaders_by, replace_configs, update_features,
+        alter_configs, alter_partition_for, assign_replicas_to_dirs, auto_create_topics,
+        client_quotas, create_partitions, create_topics, credentials::alter_credentials,
+        delete_topics, elect_leaders_by, replace_configs, update_features,
     },
     features::VoterFeatures,
     image::{Change, MetadataImage, ReplayError},
@@ -207,10 +210,13 @@ impl Controller {
             | ControllerRequest::CreatePartitions(_)
             | ControllerRequest::AlterConfigs(_)
             | ControllerRequest::AutoCreateTopics(_)
-            | ControllerRequest::AlterPartition(..)
-            | ControllerRequest::ElectLeaders(_) => {
+            | ControllerRequest::AlterPartition(..) => {
                 let decision = self.decide(&request);
                 self.adopt(ticket, within_one_batch(&request, decision));
+            }
+            ControllerRequest::ElectLeaders(_) => {
+                let decision = self.decide(&request);
+                self.adopt_elections(now, ticket, within_one_batch(&request, decision));
             }
             // The caller serves this API, since the controller does not know Raft's state.
             ControllerRequest::DescribeQuorum(..) => {
@@ -306,6 +312,7 @@ impl Controller {
             leading.sessions.deadline(),
             leading.work.deadline(self.may_continue_work()),
             leading.balancer.deadline(),
+            leading.elections.first().map(PendingElection::deadline),
             self.link_leases.deadline(),
         ];
         deadlines.into_iter().flatten().min()
@@ -397,7 +404,8 @@ impl Controller {
                     error_code: code,
                     ..AlterPartitionResponseData::default()
                 };
-                alter_partition(image, &context, data, *version)
+                let successor = |key| leading.balancer.handovers.successor(image, key);
+                alter_partition_for(image, &context, &successor, data, *version)
                     .unwrap_or_else(|error| Decision::answer(rejected(error.code.code())))
                     .map(ControllerReply::AlterPartition)
             }

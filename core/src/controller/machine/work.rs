@@ -186,6 +186,7 @@ impl Controller {
             self.run_slice(now);
         }
         self.balance(now);
+        self.finish_elections(now);
         if let Some(leading) = &mut self.leading {
             leading.work.since = now;
             leading.emit_batch(&mut self.outputs);
@@ -222,10 +223,14 @@ impl Controller {
         };
         let (image, reports) = (&leading.speculative, Some(&leading.log_reports));
         let slice = sweep_slice_by(image, &context, reports, (sweep, after), limit);
+        if sweep == Sweep::Preferred {
+            self.append_planned(slice.records);
+        } else if let Some(leading) = &mut self.leading {
+            leading.append(slice.records, &mut self.outputs);
+        }
         let Some(leading) = &mut self.leading else {
             return 0;
         };
-        leading.append(slice.records, &mut self.outputs);
         if slice.after.is_some() {
             let after = slice.after.map(Into::into);
             leading.work.queue.push_front(Work::Sweep { sweep, after });

@@ -22,9 +22,9 @@ pub struct ManualAssignmentV1 {
 pub struct BalancingV1 {
     /// The default of `seedlog.balance.auto.enable`: true if the cluster was bootstrapped with a balancer.
     pub is_automatic: bool,
-    /// Whether a rebalance is in progress.
+    /// Whether a rebalance that an operator requested is in progress.
     pub is_rebalancing: bool,
-    /// Brokers that no rebalance has included yet.
+    /// Brokers that await a rebalance. An automatic one is in progress while one of them is active.
     pub joining: Vec<NodeId>,
     /// Brokers that are being decommissioned.
     pub draining: Vec<NodeId>,

@@ -1,5 +1,6 @@
 //! A leader's state within one epoch: follower progress, ISR changes and the high watermark.
 
+mod resigning;
 mod straggling;
 
 use super::{
@@ -339,18 +340,6 @@ impl Leadership {
             follower.fell_behind(self.end);
         }
         let (id, isr) = self.isr.shrink(self.epoch, late);
-        Some(self.proposal(id, &isr))
-    }
-
-    /// Proposes an ISR without the leader, once that loses no record and another member remains.
-    pub(super) fn maybe_resign(&mut self, local: NodeId, now: Instant) -> Option<IsrProposal> {
-        let members = self.isr.committed().iter();
-        let mut others = members.filter_map(|it| self.followers.get(it)).peekable();
-        let can_take_over = others.peek().is_some() && others.all(|it| it.end() == Some(self.end));
-        if !can_take_over || !self.isr.may_propose(now) {
-            return None;
-        }
-        let (id, isr) = self.isr.shrink(self.epoch, vec![local]);
         Some(self.proposal(id, &isr))
     }
 

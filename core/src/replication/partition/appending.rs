@@ -70,7 +70,7 @@ impl Partition {
     /// Checks whether the partition accepts an append now.
     ///
     /// # Errors
-    /// The log is offline, this broker does not lead, or the ISR is too small for `acks`.
+    /// The log is offline, this broker does not lead or is handing over, or the ISR is too small for `acks`.
     pub fn check_writable(&self, acks: Acks) -> Result<(), AppendRejection> {
         if matches!(self.state, PartitionState::Offline(_)) {
             return Err(AppendRejection::Offline);
@@ -78,6 +78,9 @@ impl Partition {
         // A clean shutdown guarantees that the log ends where it did when closing began.
         let leadership = self.leadership().filter(|_| !self.is_sealed());
         let leadership = leadership.ok_or(AppendRejection::NotLeader)?;
+        if acks == Acks::Leader && self.rejects_leader_acks() {
+            return Err(AppendRejection::NotLeader);
+        }
         if acks == Acks::All && !leadership.has_min_isr(self.settings.min_insync_replicas)
             || self.is_read_only()
         {
@@ -115,7 +118,7 @@ impl Partition {
 
         // With one replica, acks=1 means committed. A move, which the balancer may start, must not weaken that.
         let is_moving = self.assignment.adding > 0 && self.has_one_replica();
-        let acks = if acks == Acks::Leader && is_moving {
+        let acks = if acks == Acks::Leader && (is_moving || self.may_be_replaced()) {
             Acks::All
         } else {
             acks
@@ -133,6 +136,7 @@ impl Partition {
                 log_append_time: original.timestamp,
             };
             parked.park(acks, accepted, token);
+            self.handover.on_accepted(acks, original.last_offset);
             self.settle(log, effects);
             return Ok(());
         }
@@ -160,6 +164,7 @@ impl Partition {
             log_append_time,
         };
         parked.park(acks, accepted, token);
+        self.handover.on_accepted(acks, appended.last_offset);
         self.settle(log, effects);
         Ok(())
     }

@@ -22,6 +22,7 @@ impl Partition {
             self.log.start_leader_epoch(log, self.assignment.epoch);
         }
         self.log.limit_removal_offset();
+        self.handover.on_elected(self.log.end());
         let flush_policy = self.settings.rule;
         let leadership = Leadership::new(
             &self.assignment,
@@ -175,12 +176,13 @@ impl Partition {
             );
             self.move_high_watermark(offset, effects);
         }
+        let join_offset = self.join_offset();
         if let Role::Leading(leadership, _) = &mut self.role {
             leadership.update_straggler(self.high_watermark, &view);
-            let proposal = leadership.maybe_expand(self.high_watermark, &view);
+            let proposal = leadership.maybe_expand(join_offset, &view);
             self.propose(proposal, effects);
         }
-        self.resign_if_full(view.now, effects);
+        self.advance_handover(view.now, effects);
         let log_start = super::Tiers::of(self).start();
         while let Role::Leading(_, parked) = &mut self.role
             && let Some((accepted, token)) = parked.pop_done(stored_end, self.high_watermark)

@@ -155,6 +155,7 @@ impl Partition {
     /// Runs the timers that are due at [`Self::deadline`].
     pub fn on_timeout(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         self.log.on_timeout(log);
+        self.handover.on_timeout(log.now.instant);
         match &mut self.role {
             Role::Idle => self.resign_if_offline(log.now.instant, effects),
             Role::Leading(..) => self.shrink_isr(log, effects),

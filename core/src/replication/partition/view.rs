@@ -148,7 +148,8 @@ impl Partition {
         let own = match &self.role {
             Role::Idle => self.handover_deadline(),
             Role::Leading(leadership, _) => {
-                leadership.deadline(self.config.replica_lag_time_max_ms)
+                let shrink_at = leadership.deadline(self.config.replica_lag_time_max_ms);
+                earliest!(shrink_at, self.handover.pause_end())
             }
             Role::Following(following) => following.retry_at,
         };

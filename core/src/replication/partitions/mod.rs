@@ -5,6 +5,7 @@ mod reading;
 mod remote;
 mod scan;
 mod stepping;
+mod stopping;
 mod stragglers;
 mod timers;
 
@@ -70,6 +71,8 @@ pub struct Partitions {
     brokers: KnownBrokers,
     /// The changed brokers of which some leaders have yet to learn.
     changed_brokers: SortedMap<NodeId, SlotScan>,
+    /// Present once the broker is stopping.
+    catch_up: Option<stopping::CatchUp>,
     stragglers: Stragglers,
     config: ReplicationConfig,
     tail_caches: TailCaches,
@@ -93,6 +96,7 @@ impl Partitions {
             actions: VecDeque::new(),
             brokers: KnownBrokers::default(),
             changed_brokers: SortedMap::new(),
+            catch_up: None,
             stragglers: Stragglers::default(),
             config: ReplicationConfig::default(),
             tail_caches: TailCaches::new(MemoryBudget::DEFAULT, PlantedSet::NONE),
@@ -266,6 +270,7 @@ impl Partitions {
         self.group_commit.on_timeout(context.now.instant);
         self.retry_remote_reads(context.now.instant);
         self.end_probations(context);
+        self.continue_catch_up(context);
         if let Some((node, scan)) = self.changed_brokers.pop_first() {
             self.announce_broker(context, node, scan);
         }
@@ -423,6 +428,7 @@ impl Partitions {
         earliest!(
             self.timers.deadline(),
             (!self.changed_brokers.is_empty()).then_some(Instant::ORIGIN),
+            self.catch_up_deadline(),
             self.group_commit.deadline(),
             self.remote.deadline(),
             self.stragglers.deadline()

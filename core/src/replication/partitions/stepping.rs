@@ -52,6 +52,9 @@ impl Partitions {
         self.tail_caches.update(partition, cached, is_gone);
         self.group_commit
             .after_step(slot, partition, take(&mut effects.dirty));
+        if let Some(catch_up) = &mut self.catch_up {
+            catch_up.after_step(slot, partition);
+        }
         let review_at = stragglers::review_at(&self.stragglers, partition);
         let deadline = earliest!(partition.deadline(), review_at);
         self.timers.set(slot, deadline.filter(|_| !is_gone));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use seedlog_core::protocol::messages as m;
+use seedlog_core::protocol::{balancing::BalanceCommand, messages as m};
 use seedlog_test_support::{
     application::wait_until,
     broker::{Process, Site, free_ports},
@@ -122,10 +122,17 @@ pub(crate) fn from_one_node(setting: &Setting) -> String {
     assert!(observe::http(&sites[0], "/").contains("Internal topics have fewer replicas"));
 
     client.configure_brokers("seedlog.balance.throttled.rate", "52428800");
-    wait_until("a balanced cluster", || is_balanced(&mut client));
     wait_until("a healthy cluster", || {
         observe::check(sites[0].address()).is_ok()
     });
+    // The topic has one replica, so it moves only on request.
+    let rebalance = BalanceCommand::Rebalance {
+        include_manual: false,
+        dry_run: false,
+    };
+    let response = client.call(1, &rebalance.to_request()).expect("a response");
+    assert_eq!(response.error_code, 0);
+    wait_until("a balanced cluster", || is_balanced(&mut client));
     assert_eq!(
         observe::gauge(&sites[0], "cluster_internal_partitions_to_grow"),
         0

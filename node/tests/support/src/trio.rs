@@ -194,6 +194,16 @@ impl Trio {
         self.nodes[id - 1].stop()
     }
 
+    /// Like [`Self::stop`], and runs `meanwhile` during the shutdown.
+    pub fn stop_during(&mut self, id: usize, meanwhile: impl FnOnce(&Self)) -> ExitStatus {
+        let process = self.nodes[id - 1].process.take().expect("the node runs");
+        thread::scope(|scope| {
+            let stopping = scope.spawn(|| process.stop());
+            meanwhile(self);
+            stopping.join().expect("the node stops")
+        })
+    }
+
     pub fn pause(&self, id: usize) {
         self.nodes[id - 1].process().pause();
     }

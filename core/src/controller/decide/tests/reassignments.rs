@@ -228,7 +228,8 @@ fn join_starts_a_rebalance_in_a_new_cluster_and_in_an_upgraded_one_that_opted_in
             &fixture.context(),
         );
         fixture.replay(&records);
-        assert_eq!(fixture.image.balancing().is_rebalancing, starts);
+        // There is nothing to move, so the rebalance ends in its first step.
+        assert_eq!(fixture.image.balancing().joining.is_empty(), starts);
         assert_eq!(balancer.deadline(), None);
     }
 }

@@ -1,4 +1,5 @@
 mod brokers;
+mod handovers;
 mod sizes;
 mod walk;
 

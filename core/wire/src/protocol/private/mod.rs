@@ -8,6 +8,7 @@
 pub(super) mod balancing;
 mod clock;
 mod encoding;
+mod handover;
 pub(super) mod health;
 pub mod linking;
 mod log_report;
@@ -26,6 +27,7 @@ use kacrab_protocol::RawTaggedField;
 
 pub use self::{
     clock::{ClockReading, LeaderTime, MajorityTime},
+    handover::{HandoverRequests, HandoverSupport},
     health::{BrokerHealth, BrokerReport, RelayedDefaults},
     log_report::LogReport,
     registration::ReplacedEpoch,

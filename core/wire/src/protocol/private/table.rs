@@ -4,9 +4,9 @@ use kacrab_protocol::RawTaggedField;
 
 use self::Permission::{Api, ClusterAction, ClusterActionOrApi};
 use super::{
-    BrokerHealth, CarriedBy, Carrier, JobPosition, LeaderEpochs, LeaderTime, LogReport,
-    ProducerState, RegistryRequest, RegistryResponse, RelayedDefaults, ReleaseQuery, ReleaseReport,
-    RemoteLogChanges, RemoteLogStatus, ReplacedEpoch,
+    BrokerHealth, CarriedBy, Carrier, HandoverRequests, HandoverSupport, JobPosition, LeaderEpochs,
+    LeaderTime, LogReport, ProducerState, RegistryRequest, RegistryResponse, RelayedDefaults,
+    ReleaseQuery, ReleaseReport, RemoteLogChanges, RemoteLogStatus, ReplacedEpoch,
     balancing::{BalanceCommand, BalanceReport},
     health::HealthReport,
     linking::{
@@ -117,6 +117,10 @@ payloads! {
     BrokerHealth in BrokerHeartbeat request (m::BrokerHeartbeatRequestData), 21324, Api("ClusterAction"), "f3a7a41";
     /// The defaults of all brokers, until the feature level lets the metadata hold them
     RelayedDefaults in BrokerHeartbeat response (m::BrokerHeartbeatResponseData), 21324, Api("ClusterAction"), "0.2.0";
+    /// The broker hands partitions over on request
+    HandoverSupport in BrokerHeartbeat request (m::BrokerHeartbeatRequestData), 21325, Api("ClusterAction"), "0.5.0";
+    /// The partitions that the broker is to hand over
+    HandoverRequests in BrokerHeartbeat response (m::BrokerHeartbeatResponseData), 21325, Api("ClusterAction"), "0.5.0";
     /// A replica is offline after an I/O error, but not lost
     IoErrorMarker in AssignReplicasToDirs request_directory, Id, Api("ClusterAction"), "f3a7a41";
     /// A replica's log, for the election in a partition without a leader

@@ -84,6 +84,12 @@ pub(super) fn health(pinned: &mut Pinned) {
     assert_eq!((stale.error_code, stale.broker_epoch), (77, 5));
     assert_eq!(CurrentEpoch::read(&stale), CurrentEpoch(5));
     pinned.note::<CurrentEpoch>("BrokerEpoch");
+    pinned.hex(21_325, &HandoverSupport, "");
+    pinned.hex(
+        21_325,
+        &HandoverRequests(vec![(TopicIdPartition::new(Uuid([1; 16]), 2), Epoch(3))]),
+        "00000001 01010101010101010101010101010101 00000002 00000003",
+    );
     pinned.hex(TAG, &BrokerHealth::STALLED_DISK, "01");
     pinned.hex(
         TAG,
