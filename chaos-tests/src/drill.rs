@@ -168,6 +168,8 @@ pub const DRILLS: &[Drill] = &[
     ),
     cluster(Planted::B07, &["ReplicaMoves", "StrongIsr", "AckHonest"]),
     cluster(Planted::B120, &["ReplicaMoves"]),
+    cluster(Planted::B270, &["inconsistent-offsets", "loss-budget"]),
+    cluster(Planted::B271, &["inconsistent-offsets", "loss-budget"]),
     cluster(Planted::B121, &["Exemptions"]),
     single(Planted::B101, &["audit-retention", "LogStart"]),
     single(Planted::B102, &["Exemptions"]),

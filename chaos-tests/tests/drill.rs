@@ -165,6 +165,16 @@ fn b220_archiving_before_the_dead_letter_commits_is_found() {
     look_in_profile("dead-letter-handovers", Planted::B220);
 }
 
+#[test]
+fn b270_election_without_a_handover_is_found() {
+    look_in_profile("planned-changes", Planted::B270);
+}
+
+#[test]
+fn b271_shutdown_without_a_catch_up_is_found() {
+    look_in_profile("planned-changes", Planted::B271);
+}
+
 fn look_in_profile(name: &str, bug: Planted) {
     let profile = PROFILES
         .iter()

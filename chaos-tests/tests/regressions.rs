@@ -12,6 +12,19 @@ fn a_redirect_to_a_follower_has_no_stale_high_watermark() {
     }
 }
 
+#[test]
+fn planned_leader_changes_lose_no_acknowledged_record() {
+    let profile = PROFILES.iter().find(|it| it.name == "planned-changes");
+    let run = |run| drill::run(Family::Cluster, profile.unwrap().seed(run), None);
+    let reports: Vec<_> = (0..4).map(run).collect();
+    for report in &reports {
+        assert!(report.is_ok(), "{report}");
+    }
+    assert!(seeds::events(&reports, "became-leader") > 4 * 10);
+    let failover = "record of a deposed leader that nobody else had";
+    assert_eq!(seeds::allowed(&reports, failover), 0);
+}
+
 /// Among them are the registrations of dead incarnations.
 #[test]
 fn requests_arrive_late_after_handovers() {

@@ -3,7 +3,7 @@
 use seedlog_sim::{
     disk::Survival,
     history::Acks,
-    plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Trigger},
+    plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Order, Trigger},
     random::Stream,
     scenario::{FlushPolicy, Producers, Scenario},
 };
@@ -22,6 +22,11 @@ fn loaded(scenario: Scenario, partitions: i32, stream: &mut Stream) -> Scenario 
         .topic("t0", partitions, rule)
         .replication(3, 2)
         .idempotent_producers(producers)
+        .producers(Producers {
+            records: (1, 2),
+            pause_ms: (50, 200),
+            ..Producers::new(1, Acks::Leader)
+        })
         .lasting_ms(24_000)
 }
 
@@ -102,6 +107,47 @@ pub(super) fn balancing(scenario: Scenario, stream: &mut Stream) -> Scenario {
                     fault,
                 },
             );
+    }
+    scenario
+}
+
+/// A busy `acks=1` producer meets every planned leader change. Nothing fails, so no acknowledged record may be lost.
+pub(super) fn planned_changes(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    const ROUND_MS: u64 = 4_000;
+    let producers = Producers {
+        records: (1, 3),
+        pause_ms: (1, 8),
+        ..Producers::new(1, Acks::Leader)
+    };
+    let rule = *stream.pick(&[FlushPolicy::Durable, FlushPolicy::Replicated]);
+    let (factor, min_isr) = *stream.pick(&[(3, 2), (3, 2), (3, 1), (2, 1), (2, 2)]);
+    let interval = *stream.pick(&["2", "300"]);
+    let mut scenario = scenario
+        .topic("t0", 4, rule)
+        .replication(factor, min_isr)
+        .producers(producers)
+        .property("leader.imbalance.check.interval.seconds", interval)
+        .late_broker()
+        .fault_at(stream.within(500..=3_000), Fault::Join { node: 3 })
+        .lasting_ms(6 * ROUND_MS);
+
+    for round in 1..=5 {
+        let (node, down_ms) = (stream.index(4), stream.magnitude(10..=500));
+        let at = round * ROUND_MS + stream.within(0..=1_000);
+        scenario = scenario.fault_at(at, Fault::CleanStop { node, down_ms });
+        for _ in 0..3 {
+            let place = stream.index(4);
+            let audit = |audit, place| Fault::Audit { audit, place };
+            let change = match stream.below(8) {
+                0 => audit(Audit::Rebalance, 0),
+                1 => audit(Audit::Decommission, 0),
+                2..=4 => audit(Audit::Reassignment, place),
+                _ => Fault::Ordered {
+                    order: Order::ElectPreferred { place },
+                },
+            };
+            scenario = scenario.fault_at(round * ROUND_MS + stream.below(ROUND_MS), change);
+        }
     }
     scenario
 }

@@ -22,7 +22,7 @@ pub enum AllowedLoss {
     Beyond,
     /// Retention or DeleteRecords removed it.
     Trimmed,
-    /// Only the leader acknowledged it, and was deposed before the commit.
+    /// Only the leader acknowledged it, and was deposed before the commit, in a run with a fault.
     Failover,
     /// An unclean election removed it, on request or as the topic's config allows.
     Unclean,
@@ -133,7 +133,8 @@ impl ReferenceModel {
         let mut covering = state.replicas.covering(offset).into_iter();
         let is_committed = covering.any(|batch| batch.epoch == epoch.0);
         let is_deposed = state.replicas.newest().is_some_and(|newest| newest > epoch);
-        (is_deposed && !is_committed).then_some(AllowedLoss::Failover)
+        (is_deposed && !is_committed && self.health.has_had_fault())
+            .then_some(AllowedLoss::Failover)
     }
 
     /// Returns why a record of an acknowledged write may be missing.

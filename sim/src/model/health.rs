@@ -7,7 +7,7 @@ use crate::{
     checker::NodeChange,
     group::OFFSETS_RETENTION,
     network::Ends,
-    plan::{ClockFault, Fault, LinkFault, OpKind, PlannedDiskFault},
+    plan::{Audit, ClockFault, Fault, LinkFault, OpKind, Order, PlannedDiskFault},
     time::SimTime,
 };
 
@@ -129,6 +129,9 @@ pub(crate) struct Health {
     /// The longest fetch round that the scenario's latencies allow.
     pub(crate) round_nanos: u64,
     pub(crate) clocks: ClockErrors,
+    /// The nodes that were asked to stop, and are not ready again.
+    stopped: BTreeSet<usize>,
+    has_had_fault: bool,
 }
 
 impl Health {
@@ -137,7 +140,14 @@ impl Health {
             nodes: vec![NodeHealth::default(); nodes],
             round_nanos: 0,
             clocks: ClockErrors::default(),
+            stopped: BTreeSet::new(),
+            has_had_fault: false,
         }
+    }
+
+    /// Whether the run has had anything but routine operations: joins, moves, preferred elections and restarts of one node at a time.
+    pub(crate) const fn has_had_fault(&self) -> bool {
+        self.has_had_fault
     }
 
     /// Returns the operator's intent for a static limit: the highest value that the scenario gives any node.
@@ -162,6 +172,16 @@ impl Health {
     }
 
     pub(super) fn see_change(&mut self, at: SimTime, node: usize, change: &NodeChange<'_>) {
+        match change {
+            NodeChange::Started | NodeChange::Stopped => {}
+            NodeChange::Ready => self.stopped.retain(|it| *it != node),
+            NodeChange::StopAsked => {
+                self.stopped.insert(node);
+                self.has_had_fault |= self.stopped.len() > 1;
+            }
+            _ => self.has_had_fault = true,
+        }
+
         let health = self.of_mut(node);
         health.has_rejected |= change.ends_process();
         match change {
@@ -190,6 +210,19 @@ impl Health {
     }
 
     pub(crate) fn see_fault(&mut self, at: SimTime, fault: &Fault) {
+        self.has_had_fault |= !matches!(
+            fault,
+            Fault::Join { .. }
+                | Fault::CleanStop { .. }
+                | Fault::Lull { .. }
+                | Fault::Ordered {
+                    order: Order::ElectPreferred { .. }
+                }
+                | Fault::Audit {
+                    audit: Audit::Reassignment | Audit::Rebalance | Audit::Decommission,
+                    ..
+                }
+        );
         match *fault {
             Fault::Pause { node, for_ms }
             | Fault::Starve { node, for_ms, .. }
