@@ -89,7 +89,7 @@ impl Filter {
         let Some(records) = self.decode(facts, batch) else {
             return;
         };
-        for record in records.iter().flatten() {
+        for record in records.iter() {
             if let Some(key) = record.key
                 && self.dirty.contains(&record.offset)
                 && !self.map.insert(key, record.offset)
@@ -182,7 +182,7 @@ impl Filter {
             }
             is_retained
         };
-        let retained: Vec<bool> = records.iter().flatten().map(retains).collect();
+        let retained: Vec<bool> = records.iter().map(retains).collect();
         if has_expiring && may_expire {
             horizon.get_or_insert_with(|| now_ms.saturating_add(self.delete_retention_ms));
             self.horizon = self.horizon.max(horizon);
@@ -193,25 +193,47 @@ impl Filter {
         if !retained.contains(&false) && horizon == header.delete_horizon() {
             return Some(BatchRetention::Keep);
         }
-        let records = records.iter().flatten().zip(retained);
+        let records = records.iter().zip(retained);
         let records = records.filter_map(|(record, is_retained)| is_retained.then_some(record));
         Batch::retaining(header, records, horizon).map(BatchRetention::Replace)
     }
 
     /// Returns `None` for malformed records, which the first release stored unchecked.
-    fn decode<'b>(&mut self, facts: &BatchMetadata, batch: &'b [u8]) -> Option<Records<'b>> {
+    fn decode<'b>(&mut self, facts: &BatchMetadata, batch: &'b [u8]) -> Option<Decoded<'b>> {
         let records = Records::open(batch, RECORDS_BYTES_MAX).ok()?;
         self.work += records.uncompressed_size();
-        let mut next = facts.base;
+        let (mut next, mut count, mut is_misnumbered) = (facts.base, 0, false);
         for record in &records {
             self.work += RECORD_COST;
-            next = record
-                .ok()
-                .filter(|record| (next..=facts.last).contains(&record.offset))?
-                .offset
-                + 1;
+            let offset = record.ok()?.offset;
+            is_misnumbered |= !(next..=facts.last).contains(&offset);
+            (next, count) = (offset.saturating_add(1), count + 1);
         }
-        Some(records)
+        (count <= facts.next() - facts.base).then(|| Decoded {
+            records,
+            renumber_from: is_misnumbered.then_some(facts.base),
+        })
+    }
+}
+
+/// The well-formed records of a batch.
+struct Decoded<'b> {
+    records: Records<'b>,
+    /// Kafka stores an uncompressed batch with any offset deltas, and some clients send zeros. Such records count in their order,
+    /// as if they had been produced here.
+    renumber_from: Option<Offset>,
+}
+
+impl Decoded<'_> {
+    fn iter(&self) -> impl Iterator<Item = Record<'_>> {
+        (0..)
+            .zip(self.records.iter().flatten())
+            .map(|(index, record)| Record {
+                offset: self
+                    .renumber_from
+                    .map_or(record.offset, |base| base + index),
+                ..record
+            })
     }
 }
 

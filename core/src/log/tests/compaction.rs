@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     batch::{
-        BatchBuilder, BatchIter, Compression, CompressionType, Marker, NewRecord, ProducerState,
-        RecordHeader, Records,
+        Batch, BatchBuilder, BatchHeader, BatchIter, Compression, CompressionType, Marker,
+        NewRecord, ProducerState, Record, RecordHeader, Records,
     },
     config,
     event::StartReason,
@@ -237,6 +237,35 @@ fn tombstone_stays_until_its_horizon_and_while_a_replica_lags() {
     let performed = host.performed;
     clean(&mut host);
     assert_eq!(host.performed, performed);
+}
+
+#[test]
+fn batch_whose_offset_deltas_are_all_zero_is_compacted_in_the_order_of_its_records() {
+    let mut builder = BatchBuilder::new(Compression::None);
+    for (timestamp, (key, value)) in (1000..).zip([(1, 1), (2, 2), (1, 3)]) {
+        let record = NewRecord {
+            timestamp,
+            key: Some(&[key]),
+            value: Some(&[value]),
+            headers: &HEADERS,
+        };
+        builder.append(&record).unwrap();
+    }
+    let built = builder.build().unwrap();
+    let (header, records) = (BatchHeader::read(&built), Records::open(&built, 1 << 20));
+    let records = records.unwrap();
+    let zeroed = (records.iter().flatten()).map(|it| Record { offset: 0, ..it });
+    let batch = Batch::retaining(header.unwrap(), zeroed, None).unwrap();
+
+    // The tombstone expires only if the batch before it is compacted.
+    let mut host = opened(compacted());
+    append(&mut host, &batch.to_bytes());
+    write(&mut host, &[(2, None)]);
+    for _ in 0..2 {
+        wait(&mut host, 5 * DAY_MS);
+        clean(&mut host);
+    }
+    assert_eq!(rows(&mut host), [(2, 1, Some(3))]);
 }
 
 #[test]
