@@ -16,16 +16,15 @@ pub const CHOSEN: &str = broker_keys::SEEDLOG_INITIAL_CLUSTER_ID.name();
 const RANDOM_BYTES: usize = 22;
 const SEPARATOR: char = '_';
 
-/// What [`is_valid`] requires. The id becomes part of the keys in an object store.
+/// What [`is_valid`] requires. The id becomes a line of `meta.properties`, and part of the keys in an object store.
 #[doc(hidden)]
-pub const FORM: &str = "a cluster id has at most 64 of the characters A-Z, a-z, 0-9, - and _";
+pub const FORM: &str = "a cluster id has at most 200 bytes, and no control characters";
 
 /// Returns whether an operator may choose this id.
 #[doc(hidden)]
 #[must_use]
 pub fn is_valid(id: &str) -> bool {
-    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"-_".contains(&it);
-    id.len() <= 64 && id.bytes().all(is_allowed)
+    id.len() <= 200 && !id.contains(char::is_control)
 }
 
 /// Returns the stored id of a new cluster.
@@ -67,7 +66,7 @@ mod tests {
         let random = Uuid([0xff; 16]);
         let stored = generate(&OverrideMap::new(), random);
         assert_eq!(reported(&stored), random.to_string());
-        for chosen in ["x", "a_b_", "MkU3OEVBNTcwNTJENDM2Qk"] {
+        for chosen in ["x", "a_b_", "é==", "MkU3OEVBNTcwNTJENDM2Qk"] {
             let stored = generate(&[(CHOSEN.into(), chosen.into())].into(), random);
             assert_ne!(stored, chosen);
             assert_eq!(reported(&stored), chosen);

@@ -80,6 +80,15 @@ impl Keys {
         }
     }
 
+    /// Returns whether an id, as it is or as a listing shows it, is that of the cluster with this part of a key.
+    pub(crate) fn names(id: &str, cluster: &str) -> bool {
+        cluster == id || cluster == Self::new(id).cluster
+    }
+
+    pub(crate) fn is_named(&self, id: &str) -> bool {
+        Self::names(id, &self.cluster)
+    }
+
     pub(crate) fn backups(&self) -> String {
         format!("{BACKUPS}{}/", self.cluster)
     }

@@ -10,7 +10,7 @@ use crate::{
     controller::records::Record,
     remote::{
         format::{BACKUP_RANGE, decode_fields},
-        keys::{BACKUPS, backup_series},
+        keys::{BACKUPS, Keys, backup_series},
     },
     sorted::SortedMap,
     time::Timestamp,
@@ -69,7 +69,9 @@ impl Catalogue {
         clusters.dedup();
         match (
             &clusters[..],
-            clusters.iter().find(|it| Some(**it) == wanted),
+            clusters
+                .iter()
+                .find(|it| wanted.is_some_and(|id| Keys::names(id, it))),
         ) {
             (_, Some(cluster)) => return Ok(cluster),
             ([only], _) if wanted.is_none() => return Ok(only),

@@ -143,9 +143,7 @@ impl RemoteHistory {
 
     #[must_use]
     pub fn has_source(&self, cluster_id: &str) -> bool {
-        self.clusters[1..]
-            .iter()
-            .any(|it| it.marks() == Keys::new(cluster_id).marks())
+        self.clusters[1..].iter().any(|it| it.is_named(cluster_id))
     }
 
     /// Returns why the old prefixes are still needed after a whole copy.
