@@ -30,6 +30,7 @@ type Files = BTreeMap<String, Vec<u8>>;
 const FILE: FileId = FileId(1);
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const METADATA: &str = "__cluster_metadata-0";
+const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 
 static KAFKA: LazyLock<Files> = LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
@@ -340,11 +341,14 @@ fn interrupted_compaction_is_completed_or_undone() {
     ]
     .concat()
     .concat();
-    let mut done = KAFKA.clone();
-    done.remove(second);
+    let mut cleaned = KAFKA.clone();
+    let checkpoint = b"0\n1\norders 0 20\n".to_vec();
+    cleaned.insert("cleaner-offset-checkpoint".to_owned(), checkpoint);
+    let mut done = cleaned.clone();
+    done.retain(|name, _| !name.starts_with(second.trim_end_matches("log")));
     done.insert(first.clone(), compacted.clone());
 
-    let mut swapping = KAFKA.clone();
+    let mut swapping = cleaned;
     swapping.insert(format!("{first}.swap"), compacted);
     assert!(imported(&swapping) == imported(&done));
     swapping.insert(first.replace(".log", ".index.cleaned"), Vec::new());
@@ -374,7 +378,7 @@ fn gaps_are_filled_even_at_the_end_of_a_log_and_beyond_the_range_of_an_index() {
 
 #[test]
 fn corruption_is_not_taken_for_a_torn_tail() {
-    for (dir, index) in [("orders-0", 0), (METADATA, usize::MAX)] {
+    for (dir, index) in [("orders-0", 1), (METADATA, usize::MAX)] {
         let names = segments(&KAFKA, dir);
         let name = &names[index.min(names.len() - 1)];
         let error = rejection(|files| files.get_mut(name).unwrap()[65] ^= 1);
@@ -449,11 +453,12 @@ fn marker_that_kafka_skipped_is_added_with_the_outcome_of_its_own_transaction() 
         (5, 11, Some((3, true))),
         (3, 7, Some((2, false))),
         (3, 6, None),
-        (3, 11, None),
+        (3, 11, Some((2, false))),
         (6, 11, None),
         (7, 11, None),
     ] {
         let mut kafka = KAFKA.clone();
+        kafka.remove(HIGH_WATERMARKS);
         for (dir, count) in [("payments-0", batches), ("__transaction_state-1", states)] {
             let name = segments(&kafka, dir).remove(0);
             let kept = BatchIter::new(&KAFKA[&name], 0).take(count);
@@ -498,6 +503,7 @@ fn settings_that_differ_from_kafkas_are_rejected() {
 
     // The topic loses its unlimited retention, and its first record is from 1970.
     let mut kafka = KAFKA.clone();
+    kafka.remove(HIGH_WATERMARKS);
     let unset = b"\x01\x04\x00\x02\x09payments\x0dretention.ms\x00\x00";
     append(&mut kafka, METADATA, None, Some(unset));
     let mut batch = BatchBuilder::new(Compression::None);

@@ -46,7 +46,7 @@ impl Authorizer {
         is_loaded: bool,
     ) -> Option<Subject> {
         let principal = [&principal.kind, ":", &principal.name].concat();
-        (!self.super_users.contains(&principal)).then(|| Subject {
+        (!self.is_super_user(&principal)).then(|| Subject {
             principal,
             host: host.to_canonical(),
             allow_if_no_acl: self.allow_if_no_acl,

@@ -23,9 +23,10 @@ pub(crate) use self::{
     schemas::{SchemaCoordinator, Sender},
     service::{CoordinatorRequest, GroupCoordinator},
     shard::{BrokerCall, BrokerCaller, CallId, CoordinatorKind, CorruptRecord},
-    share::{ShareCoordinator, StateOutcome, share_state_error},
+    share::{KafkaShareState, ShareCoordinator, StateOutcome, share_state_error},
     txn::{
-        PartitionErrors, TransactionCoordinator, Verification, completed_marker, transaction_error,
+        LoggedState, LoggedTransaction, PartitionErrors, TransactionCoordinator,
+        TransactionHistory, Verification, transaction_error,
     },
 };
 pub use self::{

@@ -74,6 +74,10 @@ impl Listing {
         self.entries.contains_key(name)
     }
 
+    pub(super) fn has_directory(&self, name: &str) -> bool {
+        self.entries.get(name) == Some(&EntryKind::Dir)
+    }
+
     pub(super) fn path(&self, name: &str) -> String {
         match self.dir.as_str() {
             "" => name.to_owned(),

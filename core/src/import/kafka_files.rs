@@ -16,7 +16,7 @@ use crate::{
 };
 
 pub(super) const QUORUM_STATE: &str = "quorum-state";
-const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
+pub(super) const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 /// The identity comes first. Without it, Kafka does not start on the rest.
 const FILES: [&str; 8] = [
     META_PROPERTIES,

@@ -12,38 +12,40 @@ mod findings;
 mod kafka_files;
 mod metadata;
 mod partition;
+mod rewrites;
 mod segments;
+mod survey;
 mod transactions;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use self::{
-    coordinators::Coordinators,
-    disk::{Listing, Output, perform},
-    findings::{Findings, Progress},
-    metadata::Metadata,
-    partition::{Known, Partition},
-};
 pub use self::{
     disk::{Change, Disk},
     findings::ImportError,
     kafka_files::{KafkaFiles, is_kafka_directory},
 };
+use self::{
+    disk::{Listing, Output, perform},
+    findings::{Findings, Progress},
+    metadata::Metadata,
+    partition::Partition,
+    survey::Volume,
+};
 pub use crate::size::size;
 use crate::{
     config::{ConfigSource, OverrideMap, StaticConfig, parse_properties, topic_keys},
-    controller::{decide::SHARE_STATE_TOPIC, image::MetadataImage},
-    ids::{NodeId, Offset, TopicPartition, Uuid},
+    controller::image::MetadataImage,
+    ids::{NodeId, Offset, Uuid},
     log::checkpoint,
     logdir::{
         cluster_id,
         files::{self, MetaProperties},
-        names::{self, METADATA_LOG},
+        names::METADATA_LOG,
     },
     raft::{StoredLog, Voter},
-    sorted::{SortedMap, SortedSet},
+    sorted::SortedMap,
     storage::{FilePath, LogDirId},
     time::Timestamp,
 };
@@ -57,6 +59,8 @@ const PARTIAL_DIR: &str = "seedlog.importing";
 const SPARE_BYTES: u64 = 16 << 20;
 /// Records that expired this long before Kafka stopped show that Kafka had a longer retention.
 const RETENTION_DELAY_MS: i64 = 3_600_000;
+/// Twice the default interval of Kafka's retention check.
+const RETENTION_CHECK_MS: u64 = 600_000;
 
 /// The Seedlog node that takes Kafka's place.
 #[derive(Clone, Debug)]
@@ -96,14 +100,15 @@ impl Import {
         metadata.check_is_alone(meta.node_id)?;
 
         // The metadata alone is quick to read, and the segments are not.
-        let mut findings = Findings::default();
-        (metadata.state).image(&meta, &target.settings, &|_, _| None, &mut findings);
+        let mut findings = Findings::new(&target.settings);
+        let image = (metadata.state).image(&meta, &target.settings, &|_, _| None, &mut findings);
         findings.finish()?;
 
-        let mut findings = Findings::default();
+        let mut findings = Findings::new(&target.settings);
         let mut progress = Progress::new("checked", kafka_files.bytes());
-        let partitions = survey_partitions(disk, &root, &metadata, &mut progress, &mut findings)?;
-        note_strays(&kafka_files, &metadata, &mut findings);
+        let volume = Volume::read(disk, &root, &metadata)?;
+        let partitions = volume.survey(disk, (&image, target), &mut progress, &mut findings)?;
+        volume.report_strays(&kafka_files, &mut findings);
         let mut epochs = SortedMap::new();
         for partition in &partitions {
             let known = partition.known();
@@ -291,90 +296,6 @@ fn identity(file: &[u8], target: &Target) -> Result<MetaProperties, ImportError>
     Err(ImportError::new(problem))
 }
 
-fn survey_partitions(
-    disk: &mut dyn Disk,
-    root: &Listing,
-    metadata: &Metadata,
-    progress: &mut Progress,
-    findings: &mut Findings,
-) -> Result<Vec<Partition>, ImportError> {
-    // Kafka too takes an unreadable checkpoint as empty.
-    let mut offsets = |name| {
-        let content = root.content(disk, name)?;
-        Ok::<_, ImportError>(checkpoint::parse_offsets(&content).unwrap_or_default())
-    };
-    let (starts, recovery_points) = (offsets(files::LOG_START)?, offsets(files::RECOVERY_POINT)?);
-    let is_clean = root.has(files::CLEAN_SHUTDOWN);
-
-    let mut partitions = Vec::new();
-    let mut coordinators = Coordinators::default();
-    for (topic_id, topic) in &metadata.state.topics {
-        for (index, kafka) in &topic.partitions {
-            let name = TopicPartition::new(&topic.name, *index);
-            let recovery_point = recovery_points.get(&name).copied();
-
-            // Kafka may have been killed before it created the directory.
-            if !root.has(&name.to_string()) && recovery_point.is_some() {
-                findings.reject(format!(
-                    "the directory {name} is missing; restore it, or delete the topic in Kafka"
-                ));
-            } else if !root.has(&name.to_string()) {
-                findings.note(format!(
-                    "{name} has no directory, and starts empty, as in Kafka"
-                ));
-            }
-
-            let known = Known {
-                topic_id: *topic_id,
-                leader_epoch: kafka.leader_epoch,
-                log_start: starts.get(&name).map_or(0, |start| 0.max(*start)),
-                flushed: if is_clean {
-                    Offset::MAX
-                } else {
-                    recovery_point.unwrap_or(0)
-                },
-                name,
-            };
-            match Partition::survey(disk, known, &mut coordinators, progress, findings) {
-                // It has no live state, and Seedlog creates its own.
-                Ok(_) if topic.name == SHARE_STATE_TOPIC => {}
-                Ok(partition) => partitions.push(partition),
-                Err(error) if error.storage_fault().is_some() => return Err(error),
-                Err(error) => findings.reject(error.to_string()),
-            }
-        }
-    }
-
-    for partition in &mut partitions {
-        partition.add_missing_markers(coordinators.outcomes(), findings);
-    }
-    coordinators
-        .problems()
-        .for_each(|problem| findings.reject(problem));
-    Ok(partitions)
-}
-
-fn note_strays(files: &KafkaFiles, metadata: &Metadata, findings: &mut Findings) {
-    let mut known = SortedSet::from([METADATA_LOG.to_owned()]);
-    for topic in metadata.state.topics.values() {
-        known.extend(
-            topic
-                .partitions
-                .keys()
-                .map(|index| format!("{}-{index}", topic.name)),
-        );
-    }
-    for name in files
-        .names()
-        .iter()
-        .filter(|it| names::partition(it).is_some() && !known.contains(*it))
-    {
-        findings.note(format!(
-            "{name} belongs to none of Kafka's topics, so it is not imported; --remove-kafka deletes it with Kafka's files"
-        ));
-    }
-}
-
 /// Kafka's directory does not say what its static retention was, but records that it has kept do.
 fn check_retention(
     partition: &Partition,
@@ -408,10 +329,18 @@ fn check_retention(
     let expires_ms = oldest_ms.saturating_add(retention_ms);
     let is_chosen = overrides.contains_key(RETENTION)
         || layers.topic_default(RETENTION).source != ConfigSource::Default;
-    if !is_chosen && expires_ms.saturating_add(RETENTION_DELAY_MS) < stopped_ms {
+    // Such records look decades old. If Kafka has had no time to check them, that it has kept them shows nothing.
+    let is_recent_in_seconds =
+        |stamp: i64| stamp.saturating_mul(1000).abs_diff(stopped_ms) < RETENTION_CHECK_MS;
+    if partition.first_ms().is_some_and(is_recent_in_seconds) && expires_ms < stopped_ms {
+        findings.note(format!(
+            "topic {topic} has timestamps in seconds, not milliseconds, so retention deletes its records soon, as it would in Kafka"
+        ));
+    } else if !is_chosen && expires_ms.saturating_add(RETENTION_DELAY_MS) < stopped_ms {
         findings.reject(format!(
-            "Kafka has kept records of topic {topic} that the default retention of 7 days would delete; set log.retention.ms and \
-             log.cleanup.policy as in Kafka"
+            "the default retention of 7 days would at once delete records of topic {topic}, from timestamp {oldest_ms} ms; set \
+             log.retention.ms and log.cleanup.policy as in Kafka, or log.retention.ms=604800000 if Kafka had the default and had \
+             not yet deleted them"
         ));
     } else if expires_ms < target.now.as_millis() {
         findings.note(format!(

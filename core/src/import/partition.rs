@@ -1,19 +1,23 @@
 //! Surveys one of Kafka's partitions, and writes it as Seedlog's.
 
+use std::ops::Range;
+
 use super::{
     Findings, ImportError, Progress,
     coordinators::Coordinators,
     disk::{Disk, Listing, Output},
-    segments::{self, Segment},
-    transactions::{OpenTransactions, Outcomes},
+    findings::Difference::MissingRecords,
+    rewrites::Rewrites,
+    segments::{self, Segment, Valid, Visit},
+    transactions::OpenTransactions,
 };
 use crate::{
-    batch::{BatchHeader, HEADER_SIZE, Marker},
+    batch::{Batch, BatchHeader, HEADER_SIZE},
     ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
-        EPOCH_FILE,
+        EPOCH_FILE, checkpoint,
         import::{ImportedLog, KafkaSnapshot},
-        partition_metadata, segment_name,
+        segment_name,
     },
 };
 
@@ -33,15 +37,23 @@ pub(super) struct Known {
     pub(super) name: TopicPartition,
     pub(super) topic_id: Uuid,
     pub(super) leader_epoch: Epoch,
+    pub(super) created_ms: i64,
+    /// When it lost its leader, if it has none.
+    pub(super) leaderless_ms: Option<i64>,
     pub(super) log_start: Offset,
-    /// Only the records from this offset on may be torn.
-    pub(super) flushed: Offset,
+    /// The log has reached this offset. Only the records after it may be torn, and only if Kafka was killed.
+    pub(super) reached: Offset,
+    pub(super) is_checkpointed: bool,
+    pub(super) is_clean: bool,
+    /// Compaction may have left gaps below this offset.
+    pub(super) compacted_until: Offset,
 }
 
 /// A segment with records. Its length is that of its valid batches.
 #[derive(Debug)]
 struct Part {
     segment: Segment,
+    end: Offset,
     is_shared: bool,
 }
 
@@ -55,12 +67,19 @@ pub(super) struct Partition {
     gaps: u64,
     /// The last batch ends below `end`.
     has_pending_gap: bool,
-    last_epoch: Option<Epoch>,
-    /// The largest timestamp of the first segment, which retention deletes first.
+    /// The first gap that neither compaction nor a reported corruption explains, and the number of such gaps.
+    unexplained: Option<(Range<Offset>, u64)>,
+    /// Gaps below this offset are explained.
+    explained_until: Offset,
+    /// Kafka's producer snapshots may describe records that are missing.
+    is_whole: bool,
+    /// The largest timestamps of the first batch, and of the first segment, which retention deletes first.
+    first_ms: Option<i64>,
     oldest_ms: Option<i64>,
     open: OpenTransactions,
-    /// The import appends these after `end`.
-    markers: Vec<Marker>,
+    rewrites: Rewrites,
+    /// The import appends these after `end`. Each has one record.
+    appended: Vec<Batch>,
 }
 
 impl Partition {
@@ -74,34 +93,35 @@ impl Partition {
     ) -> Result<Self, ImportError> {
         let listing = Listing::read(disk, &known.name.to_string())?;
         let mut segments = segments::live(disk, &listing)?;
-        let topic_id = listing.content(disk, partition_metadata::FILE_NAME)?;
-        if partition_metadata::parse(&topic_id).is_some_and(|id| id != known.topic_id) {
-            findings.note(format!(
-                "{} belongs to a deleted topic of the same name, so the partition starts empty, as in Kafka",
-                known.name
-            ));
-            let log_start = 0;
-            return Ok(Self::empty(Known { log_start, ..known }, log_start));
-        }
         let holds_start = segments.partition_point(|it| it.base <= known.log_start);
         segments.drain(..holds_start.saturating_sub(1));
 
         let base = segments.first().map_or(known.log_start, |it| it.base);
         let mut partition = Self::empty(known, base);
+        partition.check_start(disk, &listing, findings)?;
         partition.known.log_start = partition.known.log_start.max(base);
-        for (index, segment) in segments.iter().enumerate() {
-            let valid = partition.add(disk, segment, coordinators)?;
-            progress.advance(disk, segment.len);
-            if valid < segment.len {
-                let later: u64 = segments[index..].iter().map(|it| it.len).sum();
-                findings.note(format!(
-                    "{} ends with a torn write, so its last {} bytes are left out, as in Kafka",
-                    partition.known.name,
-                    later - valid
-                ));
-                break;
+        'log: for (index, segment) in segments.iter().enumerate() {
+            let next_base = segments.get(index + 1).map(|it| it.base);
+            let mut rest = Some(segment.clone());
+            while let Some(piece) = rest.take() {
+                let valid = partition.add(disk, &piece, coordinators)?;
+                if valid.len == piece.len
+                    || next_base.is_none_or(|it| it == valid.end)
+                        && piece.is_padded(disk, valid.len)?
+                {
+                    break;
+                } else if partition.is_torn(disk, &piece, valid, findings)? {
+                    break 'log;
+                }
+                let indexed = piece.indexed(disk, &listing)?;
+                rest = piece.after(disk, valid, &indexed)?;
+                let resumed = rest.as_ref().map(|it| it.base).or(next_base);
+                partition.skip_invalid(disk, (&piece, valid), resumed, findings)?;
             }
+            progress.advance(disk, segment.len);
         }
+        partition.open.finish();
+        partition.check_end(&listing, findings);
 
         if partition.end < partition.known.log_start {
             let start = partition.known.log_start;
@@ -111,100 +131,242 @@ impl Partition {
         if let Some(last) = partition.parts.last_mut() {
             last.is_shared = false;
         }
+        partition.unshare_rewritten();
         Ok(partition)
     }
 
-    fn empty(known: Known, offset: Offset) -> Self {
+    pub(super) fn empty(known: Known, offset: Offset) -> Self {
         Self {
+            explained_until: known.log_start.max(known.compacted_until),
             known,
             parts: Vec::new(),
             base: offset,
             end: offset,
             gaps: 0,
             has_pending_gap: false,
-            last_epoch: None,
+            unexplained: None,
+            is_whole: true,
+            first_ms: None,
             oldest_ms: None,
             open: OpenTransactions::default(),
-            markers: Vec::new(),
+            rewrites: Rewrites::default(),
+            appended: Vec::new(),
         }
     }
 
-    /// Returns the length of the segment's valid batches.
+    /// Returns how far the segment's valid batches reach.
     fn add(
         &mut self,
         disk: &mut dyn Disk,
         segment: &Segment,
         coordinators: &mut Coordinators,
-    ) -> Result<u64, ImportError> {
-        let corrupt = |what: String| {
-            ImportError::new(format!(
-                "{} is corrupt: {what}; restore it, or in Kafka delete its records with kafka-delete-records",
-                segment.path
-            ))
-        };
+    ) -> Result<Valid, ImportError> {
         if !(0..GAP_MAX).contains(&(segment.base - self.end)) {
-            return Err(corrupt(format!(
-                "the segment before it ends at offset {}",
-                self.end
+            return Err(ImportError::new(format!(
+                "{} does not continue the segment before it, which ends at offset {}; restore both, or move the wrong one and its \
+                 indexes out of the directory",
+                segment.path, self.end
             )));
         }
 
         let gaps_before = self.gaps;
         let begins_at_base = self.end == segment.base && !self.has_pending_gap;
         let valid = segment.read(disk, &mut |_, header, batch| {
-            let epoch = Some(header.partition_leader_epoch());
-            if epoch < self.last_epoch {
-                let offset = header.base_offset();
-                return Err(corrupt(format!(
-                    "the leader epoch falls at offset {offset}"
-                )));
-            }
             if self.parts.is_empty() {
+                self.first_ms.get_or_insert(header.max_timestamp());
                 self.oldest_ms = self.oldest_ms.max(Some(header.max_timestamp()));
             }
-            self.gaps += u64::from(header.base_offset() > self.end);
-            (self.last_epoch, self.end) = (epoch, header.next_offset().unwrap_or(self.end));
+            self.skip_to(header.base_offset());
+            self.end = header.next_offset().unwrap_or(self.end);
             self.open.on_batch(header);
-            coordinators.check(self.known.name.topic.as_str(), &segment.path, header, batch)
+            self.rewrites.on_batch(header);
+            coordinators.check(&self.known.name, &segment.path, header, batch)
         })?;
         // An empty segment moves the end too. The next batch then follows a gap.
-        self.gaps += u64::from(self.end < valid.end);
-        self.has_pending_gap = self.end < valid.end || self.has_pending_gap && valid.len == 0;
-        self.end = valid.end;
-        if valid.len < segment.len && valid.end < self.known.flushed {
-            let position = valid.len;
-            return Err(corrupt(format!("the batch at byte {position} is invalid")));
-        }
+        let is_empty = valid.len == segment.start;
+        self.has_pending_gap = self.end < valid.end || self.has_pending_gap && is_empty;
+        self.skip_to(valid.end);
 
         // Seedlog's copy of any other segment has fillers, another name or another length.
         let is_unchanged = begins_at_base && self.gaps == gaps_before && valid.len == segment.len;
         let is_shared = is_unchanged
+            && segment.start == 0
             && segment.path.ends_with(".log")
             && segment.len >= SHARED_BYTES_MIN
             && disk.can_share(&segment.path);
-        if valid.len > 0 {
+        if !is_empty {
             let segment = Segment {
                 len: valid.len,
                 ..segment.clone()
             };
-            self.parts.push(Part { segment, is_shared });
+            self.parts.push(Part {
+                segment,
+                end: valid.end,
+                is_shared,
+            });
         }
-        Ok(valid.len)
+        Ok(valid)
     }
 
-    pub(super) fn add_missing_markers(&mut self, outcomes: &Outcomes, findings: &mut Findings) {
-        self.markers = outcomes.missing(&self.open);
-        for marker in &self.markers {
-            let outcome = if marker.is_commit {
-                "committed"
-            } else {
-                "aborted"
-            };
+    /// Moves the end over offsets without records.
+    fn skip_to(&mut self, offset: Offset) {
+        if self.end.max(self.explained_until) < offset {
+            let gap = self.end.max(self.known.log_start)..offset;
+            self.unexplained.get_or_insert((gap, 0)).1 += 1;
+        }
+        self.gaps += u64::from(self.end < offset);
+        self.end = offset;
+    }
+
+    /// Returns whether the log ends at an invalid batch that no client can have seen.
+    fn is_torn(
+        &self,
+        disk: &mut dyn Disk,
+        segment: &Segment,
+        valid: Valid,
+        findings: &mut Findings,
+    ) -> Result<bool, ImportError> {
+        if valid.end >= self.known.log_start
+            && let Some(error) = segment.unsupported(disk, valid.len)?
+        {
+            return Err(error);
+        }
+        let is_torn = !self.known.is_clean && valid.end >= self.known.reached;
+        if is_torn {
             findings.note(format!(
-                "Kafka {outcome} a transaction of producer {} without a marker in {}, so the import adds one",
-                marker.producer_id, self.known.name
+                "{} ends with a torn write at offset {}, which is left out, as in Kafka",
+                self.known.name, valid.end
             ));
         }
+        Ok(is_torn)
+    }
+
+    /// Reports the invalid batches before the offset `resumed`, unless Kafka has deleted their records.
+    fn skip_invalid(
+        &mut self,
+        disk: &mut dyn Disk,
+        (segment, valid): (&Segment, Valid),
+        resumed: Option<Offset>,
+        findings: &mut Findings,
+    ) -> Result<(), ImportError> {
+        let end = resumed.unwrap_or(self.known.reached);
+        self.explained_until = self.explained_until.max(end);
+        if end.max(valid.end + 1) <= self.known.log_start {
+            return Ok(());
+        } else if let Some(error) = segment.unsupported(disk, valid.len)? {
+            return Err(error);
+        }
+
+        let (path, position) = (&segment.path, valid.len);
+        let mut what = format!("{path} is corrupt: the batch at byte {position} is invalid");
+        let first = valid.end.max(self.known.log_start);
+        if first < end {
+            what += &format!(", so {} are missing", offsets(&(first..end)));
+        }
+        self.report_missing(&what, findings);
+        Ok(())
+    }
+
+    /// Finds missing first segments. When retention deletes one, Kafka also moves the start of the first leader epoch.
+    fn check_start(
+        &self,
+        disk: &mut dyn Disk,
+        listing: &Listing,
+        findings: &mut Findings,
+    ) -> Result<(), ImportError> {
+        let epochs = checkpoint::parse_epochs(&listing.content(disk, EPOCH_FILE)?);
+        let first = epochs.ok().and_then(|it| Some(it.first()?.1));
+        let start = first.unwrap_or(self.base).max(self.known.log_start);
+        if start < self.base {
+            let (name, missing) = (&self.known.name, offsets(&(start..self.base)));
+            let what = format!("{name} lacks its first segments: {missing} are missing");
+            findings.differ(MissingRecords, &what);
+        }
+        Ok(())
+    }
+
+    /// Reports the gaps and a missing end. Offsets that clients have seen are not used again.
+    fn check_end(&mut self, listing: &Listing, findings: &mut Findings) {
+        let (name, reached) = (self.known.name.clone(), self.known.reached);
+        if let Some((gap, count)) = self.unexplained.take() {
+            let mut what = format!("{name} is not compacted, but {} are missing", offsets(&gap));
+            if count > 1 {
+                what += &format!(", in the first of {count} gaps");
+            }
+            self.report_missing(&what, findings);
+        }
+
+        // Nothing else shows that a compacted log lacks a segment.
+        for base in segments::only_indexed(listing) {
+            if base > self.base.max(self.known.log_start) {
+                let what = format!("{name}/{} is missing", segment_name(base));
+                self.report_missing(&what, findings);
+            }
+        }
+
+        let end = self.end.max(self.known.log_start);
+        if end < reached {
+            let cause = match self.known.is_clean {
+                true => "",
+                false => ", perhaps since a power failure",
+            };
+            let missing = offsets(&(end..reached));
+            let what =
+                format!("{name} ends below Kafka's checkpoint: {missing} are missing{cause}");
+            self.report_missing(&what, findings);
+            if reached - self.end < GAP_MAX {
+                self.skip_to(reached);
+            }
+        }
+    }
+
+    fn report_missing(&mut self, what: &str, findings: &mut Findings) {
+        self.is_whole = false;
+        findings.differ(MissingRecords, what);
+    }
+
+    fn unshare_rewritten(&mut self) {
+        for part in &mut self.parts {
+            part.is_shared &= !self.rewrites.affects(part.segment.base, part.end);
+        }
+    }
+
+    /// Removes the records of the batches with these base offsets.
+    pub(super) fn empty_batches(&mut self, offsets: &[Offset]) {
+        self.rewrites.empty(offsets);
+        self.unshare_rewritten();
+    }
+
+    /// Adds a batch of one record after Kafka's.
+    pub(super) fn append(&mut self, batch: Batch) {
+        self.appended.push(batch);
+    }
+
+    /// Leaves out all of Kafka's batches.
+    pub(super) fn clear(&mut self) {
+        let known = Known {
+            log_start: self.end,
+            leader_epoch: self.leader_epoch(),
+            ..self.known.clone()
+        };
+        *self = Self::empty(known, self.end);
+    }
+
+    /// Visits Kafka's batches again.
+    pub(super) fn read(
+        &self,
+        disk: &mut dyn Disk,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), ImportError> {
+        (self.parts.iter()).try_for_each(|part| part.segment.read(disk, visit).map(drop))
+    }
+
+    pub(super) const fn open(&self) -> &OpenTransactions {
+        &self.open
+    }
+
+    pub(super) const fn changes_epochs(&self) -> bool {
+        self.rewrites.changes_epochs()
     }
 
     pub(super) const fn known(&self) -> &Known {
@@ -212,12 +374,16 @@ impl Partition {
     }
 
     pub(super) const fn end(&self) -> Offset {
-        self.end + self.markers.len() as Offset
+        self.end + self.appended.len() as Offset
     }
 
     /// Returns an epoch that is not below any record's.
     pub(super) fn leader_epoch(&self) -> Epoch {
-        (self.last_epoch.into_iter()).fold(self.known.leader_epoch, Epoch::max)
+        (self.rewrites.highest_epoch().into_iter()).fold(self.known.leader_epoch, Epoch::max)
+    }
+
+    pub(super) const fn first_ms(&self) -> Option<i64> {
+        self.first_ms
     }
 
     pub(super) fn oldest_ms(&self) -> Option<i64> {
@@ -225,7 +391,7 @@ impl Partition {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.parts.iter().map(|it| it.segment.len).sum()
+        self.parts.iter().map(|it| it.segment.bytes()).sum()
     }
 
     pub(super) fn shared_bytes(&self) -> u64 {
@@ -236,7 +402,8 @@ impl Partition {
     pub(super) fn needed_bytes(&self) -> u64 {
         let files = (1 + self.parts.len() as u64) * OVERHEAD_BYTES;
         let added = self.gaps * HEADER_SIZE as u64 + self.bytes() / BYTES_PER_INDEX_BYTE;
-        self.bytes() - self.shared_bytes() + added + files
+        let appended: usize = self.appended.iter().map(Batch::size).sum();
+        self.bytes() - self.shared_bytes() + added + appended as u64 + files
     }
 
     pub(super) fn write(
@@ -257,7 +424,10 @@ impl Partition {
             is_shared: false,
         };
 
-        for Part { segment, is_shared } in &self.parts {
+        for Part {
+            segment, is_shared, ..
+        } in &self.parts
+        {
             writer.finish_segment(disk)?;
             writer.is_shared = *is_shared;
             if *is_shared {
@@ -269,26 +439,32 @@ impl Partition {
                 writer.output.share(disk, &segment.path)?;
             }
             let valid = segment.read(disk, &mut |disk, header, batch| {
+                let rewritten = self.rewrites.apply(header, batch);
+                assert!(
+                    rewritten.is_none() || !writer.is_shared,
+                    "a shared file does not change"
+                );
+                let batch = rewritten.as_deref().unwrap_or(batch);
+                let header = BatchHeader::read(batch).expect("the batch is intact");
                 writer.fill(disk, header.base_offset(), header.partition_leader_epoch())?;
                 writer.append(disk, header, batch)
             })?;
             if valid.len != segment.len {
                 return Err(ImportError::changed(&segment.path));
             }
-            progress.advance(disk, segment.len);
+            progress.advance(disk, segment.bytes());
         }
 
         // Compaction may have removed the last records, whose offsets must not be used again.
         writer.fill(disk, self.end, self.leader_epoch())?;
-        for marker in &self.markers {
-            let mut batch = marker.to_batch(now_ms);
+        for mut batch in self.appended.iter().cloned() {
             let fits = batch.assign(writer.log.end(), self.leader_epoch());
             assert!(fits, "no log reaches the largest offset");
             writer.append(disk, batch.header(), &batch.to_bytes())?;
         }
         writer.finish_segment(disk)?;
         let mut files = writer.log.finish(self.known.log_start, self.known.topic_id);
-        files.extend((self.base == self.end).then(|| (segment_name(self.end), Vec::new())));
+        files.extend((self.base == self.end()).then(|| (segment_name(self.end), Vec::new())));
         (files.iter()).try_for_each(|(name, content)| {
             output.write(disk, &format!("{dir}/{name}"), 0, content)
         })
@@ -310,6 +486,7 @@ impl Partition {
             if let Some(offset) = offset.filter(|it| (self.base..=self.end).contains(it))
                 && snapshot.is_none()
                 && self.end > 0
+                && self.is_whole
             {
                 snapshot = KafkaSnapshot::decode(&listing.content(disk, name)?, offset);
             }
@@ -317,6 +494,10 @@ impl Partition {
         let epochs = listing.content(disk, EPOCH_FILE)?;
         Ok(ImportedLog::new(self.base, &epochs, snapshot, now_ms))
     }
+}
+
+fn offsets(range: &Range<Offset>) -> String {
+    format!("offsets {} to {}", range.start, range.end - 1)
 }
 
 /// Writes the batches of a log into segments.

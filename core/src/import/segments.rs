@@ -7,23 +7,27 @@ use super::{
     disk::{Disk, Listing, read_exactly},
 };
 use crate::{
-    batch::{BatchHeader, HEADER_SIZE},
+    batch::{Batch, BatchBuilder, BatchHeader, Compression, NewRecord},
     ids::Offset,
     log::{import::is_intact, segment_base},
     sorted::SortedMap,
 };
 
+pub(super) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 const CHUNK_BYTES: usize = 4 << 20;
 /// Above the largest request that a broker accepts by default.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 /// The offset, the size, a checksum or a leader epoch, and the format's version. All formats begin like this.
 const PREFIX_BYTES: usize = 17;
+/// This many zeros are the unused end of a preallocated segment.
+const PADDING_BYTES: u64 = 64 << 10;
 
-/// A file of batches.
+/// A file of batches, or its part from `start` to `len`.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
     pub(super) path: String,
     pub(super) base: Offset,
+    pub(super) start: u64,
     pub(super) len: u64,
 }
 
@@ -38,13 +42,36 @@ pub(super) struct Valid {
 pub(super) type Visit<'a> =
     dyn FnMut(&mut dyn Disk, BatchHeader<'_>, &[u8]) -> Result<(), ImportError> + 'a;
 
+/// Returns a batch with one record of an internal topic.
+pub(super) fn keyed_batch((key, value): (Bytes, Bytes), now_ms: i64) -> Batch {
+    let mut builder = BatchBuilder::new(Compression::None);
+    (builder.append(&NewRecord::new(now_ms.max(0), Some(&key), Some(&value))))
+        .and_then(|()| builder.build_batch())
+        .expect("the record is no larger than those that it was made from")
+}
+
+/// Kafka's log always has a segment, even without records.
+pub(super) fn has_any(listing: &Listing) -> bool {
+    (listing.files()).any(|(name, _)| segment_base(name.trim_end_matches(".swap")).is_some())
+}
+
+/// Returns the base offsets of the indexes without a segment. Kafka creates a segment before its indexes, and renames it to delete it.
+pub(super) fn only_indexed(listing: &Listing) -> impl Iterator<Item = Offset> {
+    let stems = (listing.files()).filter_map(|(name, _)| name.strip_suffix(".index"));
+    let has_segment = |stem: &&str| {
+        let suffixes = ["", ".deleted", ".swap", ".cleaned"];
+        (suffixes.iter()).any(|suffix| listing.has(&format!("{stem}.log{suffix}")))
+    };
+    (stems.filter(move |it| !has_segment(it))).filter_map(|it| it.parse().ok())
+}
+
 /// Returns the segments in order, as they are once an interrupted compaction is completed or undone.
 pub(super) fn live(disk: &mut dyn Disk, listing: &Listing) -> Result<Vec<Segment>, ImportError> {
     let with_suffix = |suffix: &'static str| {
         listing.files().filter_map(move |(name, len)| {
             let base = segment_base(name.strip_suffix(suffix)?)?;
             let path = listing.path(name);
-            Some((base, Segment { path, base, len }))
+            Some((base, Segment::whole(path, base, len)))
         })
     };
     let mut segments = SortedMap::new();
@@ -66,51 +93,65 @@ pub(super) fn live(disk: &mut dyn Disk, listing: &Listing) -> Result<Vec<Segment
 }
 
 impl Segment {
+    pub(super) const fn whole(path: String, base: Offset, len: u64) -> Self {
+        Self {
+            path,
+            base,
+            start: 0,
+            len,
+        }
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
+        self.len - self.start
+    }
+
     /// Visits each batch before the first invalid one.
     pub(super) fn read(
         &self,
         disk: &mut dyn Disk,
         visit: &mut Visit<'_>,
     ) -> Result<Valid, ImportError> {
-        self.read_from(disk, 0, visit)
-    }
-
-    fn read_from(
-        &self,
-        disk: &mut dyn Disk,
-        position: u64,
-        visit: &mut Visit<'_>,
-    ) -> Result<Valid, ImportError> {
         let mut valid = Valid {
-            len: position,
+            len: self.start,
             end: self.base,
         };
         let mut chunk = Bytes::new();
-        while self.fill(disk, &mut chunk, valid.len, PREFIX_BYTES)? {
-            let Some(size) = self.batch_size(&chunk, valid.len)? else {
-                break;
-            };
-            if !self.fill(disk, &mut chunk, valid.len, size)? {
-                break;
-            }
-
-            // No checksum covers the base offset. Kafka keeps each offset within 2^31 of its segment's.
+        while let Some(size) = self.load_batch(disk, &mut chunk, valid.len)? {
             let batch = &chunk[..size];
-            let header = BatchHeader::read(batch).ok().filter(|header| {
-                let last = header.last_offset().unwrap_or(Offset::MAX);
-                valid.end <= header.base_offset()
-                    && last.saturating_sub(self.base) <= i32::MAX.into()
-                    && is_intact(batch)
-            });
-            let Some((header, end)) = header.and_then(|it| Some((it, it.next_offset()?))) else {
+            let Some((header, end)) = self.validate(batch, valid.end) else {
                 break;
             };
-
             visit(disk, header, batch)?;
             chunk.advance(size);
             (valid.len, valid.end) = (valid.len + size as u64, end);
         }
         Ok(valid)
+    }
+
+    /// Returns the header and the end offset of an intact batch that does not begin below `first`.
+    fn validate<'a>(&self, batch: &'a [u8], first: Offset) -> Option<(BatchHeader<'a>, Offset)> {
+        // No checksum covers the base offset. Kafka keeps each offset within 2^31 of its segment's.
+        let header = BatchHeader::read(batch).ok()?;
+        let is_valid = first <= header.base_offset()
+            && header.last_offset()?.saturating_sub(self.base) <= i32::MAX.into()
+            && is_intact(batch);
+        Some((header, header.next_offset()?)).filter(|_| is_valid)
+    }
+
+    /// Makes `chunk` hold the bytes that claim to be a batch at `position`, and returns their number.
+    fn load_batch(
+        &self,
+        disk: &mut dyn Disk,
+        chunk: &mut Bytes,
+        position: u64,
+    ) -> Result<Option<usize>, ImportError> {
+        if !self.fill(disk, chunk, position, PREFIX_BYTES)? {
+            return Ok(None);
+        }
+        let size = (&chunk[8..]).get_u32() as usize + 12;
+        let is_plausible = (PREFIX_BYTES..=BATCH_BYTES_MAX).contains(&size);
+        Ok((is_plausible && self.fill(disk, chunk, position, size)?).then_some(size))
     }
 
     /// Makes `chunk`, which begins at `position`, at least `needed` bytes long. Returns false if the file ends before that.
@@ -129,45 +170,98 @@ impl Segment {
         Ok(needed <= left)
     }
 
-    /// Returns the size of the batch at `position`, or `None` if its prefix is not a batch's.
-    fn batch_size(&self, mut prefix: &[u8], position: u64) -> Result<Option<usize>, ImportError> {
-        let (_offset, length) = (prefix.get_i64(), prefix.get_u32());
-        let (checksum, magic) = (prefix.get_u32(), prefix.get_u8());
-        let size = u64::from(length) + 12;
-        let path = &self.path;
-        if position + size > self.len {
-            return Ok(None);
-        }
-
-        // A torn write leaves zeros, which have the version of the oldest format too.
-        if magic < 2 && checksum != 0 && length > 0 {
-            return Err(ImportError::new(format!(
-                "{path} has records in message format v{magic}, which Seedlog does not read; in Kafka, delete the old records with \
-                 kafka-delete-records, or copy them to a new topic"
-            )));
-        }
-        if size > BATCH_BYTES_MAX as u64 {
-            return Err(ImportError::new(format!(
-                "{path} has a batch above the limit of 256 MiB at byte {position}; in Kafka, delete it with kafka-delete-records"
-            )));
-        }
-        Ok(Some(size as usize).filter(|size| *size >= HEADER_SIZE))
+    /// Reads up to `len` bytes at a position.
+    fn peek(&self, disk: &mut dyn Disk, position: u64, len: u64) -> Result<Bytes, ImportError> {
+        let len = len.min(self.len - position) as usize;
+        read_exactly(disk, &self.path, position, len)
     }
 
-    /// Returns whether a valid batch follows the invalid one at `position`.
-    pub(super) fn continues_after(
+    /// Returns whether the batches end at `position`, because `log.preallocate` has made the file longer.
+    pub(super) fn is_padded(
         &self,
         disk: &mut dyn Disk,
         position: u64,
     ) -> Result<bool, ImportError> {
-        let mut prefix = Bytes::new();
-        if !self.fill(disk, &mut prefix, position, PREFIX_BYTES)? {
-            return Ok(false);
+        let rest = self.peek(disk, position, PADDING_BYTES)?;
+        Ok(rest.iter().all(|byte| *byte == 0))
+    }
+
+    /// Returns the error for the invalid batch at `position`, if Kafka can read it.
+    pub(super) fn unsupported(
+        &self,
+        disk: &mut dyn Disk,
+        position: u64,
+    ) -> Result<Option<ImportError>, ImportError> {
+        let mut prefix = self.peek(disk, position, PREFIX_BYTES as u64)?;
+        if prefix.len() < PREFIX_BYTES {
+            return Ok(None);
         }
-        let Some(size) = self.batch_size(&prefix, position)? else {
-            return Ok(false);
+        let (_offset, length) = (prefix.get_i64(), prefix.get_u32());
+        let (checksum, magic) = (prefix.get_u32(), prefix.get_u8());
+        let (size, path) = (u64::from(length) + 12, &self.path);
+
+        // A torn write leaves zeros, which have the version of the oldest format too.
+        let problem = if position + size > self.len {
+            return Ok(None);
+        } else if magic < 2 && checksum != 0 && length > 0 {
+            format!(
+                "{path} has records in message format v{magic}, which Seedlog does not read; in Kafka, delete the old records with \
+                 kafka-delete-records, or copy them to a new topic and delete this one"
+            )
+        } else if size > BATCH_BYTES_MAX as u64 {
+            format!(
+                "{path} has a batch above the limit of 256 MiB at byte {position}; in Kafka, delete it with kafka-delete-records"
+            )
+        } else {
+            return Ok(None);
         };
-        let next = position + size as u64;
-        Ok(self.read_from(disk, next, &mut |_, _, _| Ok(()))?.len > next)
+        Ok(Some(ImportError::new(problem)))
+    }
+
+    /// Returns the rest of the segment, from the first valid batch after the invalid one at which `valid` ends.
+    ///
+    /// It follows the batches' lengths. These may be corrupt too, so it begins again at each of the `indexed` positions.
+    pub(super) fn after(
+        &self,
+        disk: &mut dyn Disk,
+        valid: Valid,
+        indexed: &[u64],
+    ) -> Result<Option<Self>, ImportError> {
+        let later = indexed.iter().copied().filter(|it| *it > valid.len);
+        let mut starts = later.peekable();
+        let (mut position, mut chunk) = (valid.len, Bytes::new());
+        loop {
+            let size = self.load_batch(disk, &mut chunk, position)?;
+            if let Some((header, _)) = size.and_then(|it| self.validate(&chunk[..it], valid.end)) {
+                return Ok(Some(Self {
+                    base: header.base_offset(),
+                    start: position,
+                    ..self.clone()
+                }));
+            }
+
+            let next = size.map_or(u64::MAX, |it| position + it as u64);
+            let next = starts.next_if(|it| *it <= next).unwrap_or(next);
+            if next >= self.len {
+                return Ok(None);
+            }
+            chunk.advance(chunk.len().min(next.saturating_sub(position) as usize));
+            position = next;
+        }
+    }
+
+    /// Returns the positions in the segment's offset index, in ascending order.
+    pub(super) fn indexed(
+        &self,
+        disk: &mut dyn Disk,
+        listing: &Listing,
+    ) -> Result<Vec<u64>, ImportError> {
+        let name = self.path.rsplit('/').next().unwrap_or_default();
+        let index = listing.content(disk, &name.replace(".log", ".index"))?;
+        let entries = index.chunks_exact(8);
+        let mut positions = Vec::from_iter(entries.map(|it| u64::from((&it[4..]).get_u32())));
+        positions.sort_unstable();
+        positions.dedup();
+        Ok(positions)
     }
 }

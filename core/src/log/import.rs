@@ -97,6 +97,7 @@ impl ImportedLog {
     pub(crate) fn append(&mut self, batch: &[u8]) {
         let facts = BatchMetadata::read(batch).expect("the batch is intact");
         assert_eq!(facts.base, self.end, "fillers close every gap");
+        self.has_fillers |= BatchHeader::read(batch).is_ok_and(|it| it.count() == 0);
         let indexed = NewBatch {
             last: facts.last,
             position: self.segment_bytes,

@@ -170,7 +170,7 @@ pub struct StartArgs {
 }
 
 impl StartArgs {
-    fn with_override(&self, last: Option<String>) -> Self {
+    pub(crate) fn with_override(&self, last: Option<String>) -> Self {
         Self {
             config: self.config.clone(),
             overrides: self.overrides.iter().cloned().chain(last).collect(),

@@ -16,6 +16,7 @@ mod healing;
 mod ineffective_acls;
 mod inspection;
 mod kafka_tools;
+mod kafka_volumes;
 mod lifecycle;
 mod link_cutovers;
 mod link_protection;

@@ -4,11 +4,13 @@
 //! | --- | --- |
 //! | `shard`, `records` | the share partitions of one `__share_group_state` partition, and Kafka's record format |
 //! | `epochs` | finds the state that describes truncated records |
+//! | `import` | converts Kafka's records |
 //! | `wire` | the five APIs |
 //! | `calls` | batches and retries the operations of partition leaders and of the group coordinator |
 
 mod calls;
 mod epochs;
+mod import;
 mod records;
 mod shard;
 #[cfg(test)]
@@ -17,6 +19,7 @@ mod wire;
 
 use std::sync::Arc;
 
+pub(crate) use self::import::KafkaShareState;
 pub(super) use self::records::inspect;
 pub(crate) use self::wire::{Outcome as StateOutcome, error_response as share_state_error};
 use self::{calls::StateCalls, shard::StateShard};

@@ -16,11 +16,12 @@ use crate::{
     share::{Progress, ShareKey, StateBatch},
 };
 
-const SNAPSHOT: i16 = 0;
+pub(super) const SNAPSHOT: i16 = 0;
 /// The tagged fields of a value: Kafka's, and two that Kafka skips.
 const COMPLETE_COUNT: usize = 0;
 const EPOCHS: usize = 10_000;
 const POSITION: usize = 10_001;
+const INVALID: CorruptRecord = CorruptRecord("invalid state batch");
 
 /// The leader epoch of a state that no leader has read.
 pub(super) const NO_LEADER: i32 = -1;
@@ -50,10 +51,21 @@ pub(super) fn decode_key(bytes: &[u8]) -> Decoded<ShareKey> {
     if record_type != SNAPSHOT {
         return Err(CorruptRecord("unknown share state record type"));
     }
+    read_key(&mut reader)
+}
+
+pub(super) fn read_key(reader: &mut Reader<'_>) -> Decoded<ShareKey> {
     Ok(ShareKey {
         group: reader.id()?,
         partition: TopicIdPartition::new(Uuid(reader.fixed()?), reader.i32()?),
     })
+}
+
+pub(super) fn read_batch(reader: &mut Reader<'_>) -> Decoded<StateBatch> {
+    let (first, last) = (reader.i64()?, reader.i64()?);
+    let (state, deliveries) = (reader.i8()?, reader.i16()?);
+    reader.end()?;
+    StateBatch::new(first, last, state, deliveries).ok_or(INVALID)
 }
 
 impl Snapshot {
@@ -91,19 +103,10 @@ impl Snapshot {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Decoded<Self> {
-        const INVALID: CorruptRecord = CorruptRecord("invalid state batch");
         let (mut reader, _) = Reader::value(bytes, 0)?;
         let (number, state_epoch, leader_epoch) = (reader.i32()?, reader.i32()?, reader.i32()?);
         let (start, _created, _written) = (reader.i64()?, reader.i64()?, reader.i64()?);
-        let batches = reader.array(|reader| {
-            let (first, last) = (reader.i64()?, reader.i64()?);
-            let (state, deliveries) = (
-                i8::from_be_bytes(reader.fixed()?),
-                i16::from_be_bytes(reader.fixed()?),
-            );
-            reader.end()?;
-            StateBatch::new(first, last, state, deliveries).ok_or(INVALID)
-        })?;
+        let batches = reader.array(read_batch)?;
         let (mut epochs, mut position) = (Vec::new(), None);
         reader.end_with_tags(|tag, field| {
             if tag == POSITION {

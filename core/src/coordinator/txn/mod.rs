@@ -8,9 +8,11 @@
 //! | `last_holders` | the producers that may resume an expired id |
 //! | `sender` | markers and their retries |
 //! | `calls` | batches requests to brokers |
+//! | `import` | the transactions in Kafka's log |
 
 mod admin;
 mod calls;
+mod import;
 mod last_holders;
 mod limits;
 mod records;
@@ -25,7 +27,8 @@ use std::collections::VecDeque;
 
 pub(super) use self::records::inspect;
 pub(crate) use self::{
-    calls::PartitionErrors, records::completed_marker,
+    calls::PartitionErrors,
+    import::{LoggedState, LoggedTransaction, TransactionHistory},
     requests::error_response as transaction_error,
 };
 use self::{

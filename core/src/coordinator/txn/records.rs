@@ -7,7 +7,7 @@ use super::{
     state::{State, Transaction},
 };
 use crate::{
-    batch::{Marker, NO_PRODUCER_ID},
+    batch::NO_PRODUCER_ID,
     coordinator::{
         codec::{Decoded, Reader, Writer},
         inspect::Fields,
@@ -97,18 +97,6 @@ pub(super) fn decode_value(value: &[u8]) -> Decoded<Transaction> {
         Ok(())
     })?;
     Ok(txn)
-}
-
-/// Returns the marker of a completed transaction. Only in version 2 of the protocol does its epoch identify the transaction.
-pub(crate) fn completed_marker(value: &[u8], coordinator_epoch: i32) -> Option<Marker> {
-    let txn = decode_value(value).ok()?;
-    let is_complete = matches!(txn.state, State::CompleteCommit | State::CompleteAbort);
-    (is_complete && txn.is_v2).then_some(Marker {
-        producer_id: txn.producer_id,
-        producer_epoch: txn.epoch,
-        coordinator_epoch,
-        is_commit: txn.state == State::CompleteCommit,
-    })
 }
 
 pub(in crate::coordinator) fn inspect(key: &[u8], value: Option<&[u8]>) -> Option<Fields> {

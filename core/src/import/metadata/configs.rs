@@ -39,6 +39,7 @@ impl State {
         let min_isr = Layers::new(fixed, &cluster, &own).get(broker_keys::MIN_INSYNC_REPLICAS);
         cluster.insert(MIN_ISR.to_owned(), min_isr.unwrap_or(1).to_string());
         own.remove(MIN_ISR);
+        self.keep_defaults(fixed, (&mut cluster, &own), findings);
         let layers = Layers::new(fixed, &cluster, &own);
         check_broker(&layers, &cluster, false, findings);
         check_broker(&layers, &own, true, findings);
@@ -60,7 +61,6 @@ impl State {
         for ((code, name), configs) in self.configs.iter().filter(|it| !it.1.is_empty()) {
             match ConfigTarget::from_code(*code) {
                 Some(ConfigTarget::Broker) => {}
-                Some(ConfigTarget::Topic) if name == SHARE_STATE_TOPIC => {}
                 Some(target @ ConfigTarget::Topic) => {
                     add(target, name, &topic_configs(&layers, name, configs, findings));
                 }
@@ -104,6 +104,12 @@ fn topic_configs(
     findings: &mut Findings,
 ) -> OverrideMap {
     let mut configs = configs.clone();
+
+    // Kafka prunes this topic by deleting records, and Seedlog by compaction.
+    if topic == SHARE_STATE_TOPIC {
+        let policy = topic_keys::CLEANUP_POLICY.name();
+        configs.insert(policy.to_owned(), "compact".to_owned());
+    }
 
     // Kafka 4.0 has removed these three, and has raised the bound.
     for name in [

@@ -4,9 +4,10 @@ use std::net::IpAddr;
 
 use super::{State, records::Entity};
 use crate::{
+    acl::{AclOrigin, Authorizer},
     config::{StaticConfig, broker_keys},
     controller::{
-        decide::{SHARE_STATE_TOPIC, invalid_topic_name},
+        decide::invalid_topic_name,
         features::{KAFKA_METADATA_VERSION, TRANSACTION_VERSION, VoterFeatures, initial_levels},
         image::{MetadataImage, NO_LEADER, QuotaKey},
         records::{
@@ -15,12 +16,14 @@ use crate::{
         },
     },
     ids::{Epoch, Uuid},
-    import::{Findings, ImportError},
+    import::{Findings, ImportError, findings::Difference},
     logdir::files::MetaProperties,
 };
 
 /// The `metadata.version` of Kafka 3.3, the first release in which KRaft was ready for production.
 const KAFKA_LEVEL_MIN: i16 = 7;
+/// The `metadata.version` 4.4-IV1, with which Kafka began to match the host of an ACL as a subnet.
+const KAFKA_LEVEL_SUBNETS: i16 = 32;
 /// Kafka's other features, each with the highest level whose data is known here.
 const FEATURES: [(&str, i16); 6] = [
     ("eligible.leader.replicas.version", 1),
@@ -62,11 +65,7 @@ impl State {
         findings: &mut Findings,
     ) -> MetadataImage {
         let mut records = self.cluster_records(meta);
-        for (topic_id, topic) in self
-            .topics
-            .iter()
-            .filter(|it| it.1.name != SHARE_STATE_TOPIC)
-        {
+        for (topic_id, topic) in &self.topics {
             if let Some(problem) = invalid_topic_name(&topic.name) {
                 findings.reject(format!("{problem}; delete that topic in Kafka"));
             }
@@ -118,6 +117,28 @@ impl State {
         records
     }
 
+    /// Finds the ACLs that cannot be stored, or would act differently here.
+    fn check_acls(&self, fixed: &StaticConfig, findings: &mut Findings) {
+        let origin = AclOrigin {
+            is_seedlog: false,
+            matches_subnets: self.release_level >= KAFKA_LEVEL_SUBNETS,
+        };
+        let authorizer = Authorizer::of(fixed);
+        for acl in self.acls.values() {
+            let (principal, name, host) = (&acl.principal, &acl.name, &acl.host);
+            if let Err(problem) = acl.validate() {
+                findings.reject(format!(
+                    "an ACL of {principal} on {name} is invalid here: {problem}; remove it with kafka-acls"
+                ));
+            } else if let Some(authorizer) = &authorizer
+                && let Some(cause) = origin.difference_of(acl, |it| authorizer.is_super_user(it))
+            {
+                let what = format!("an ACL of {principal} on {name} from host {host}: {cause}");
+                findings.differ(Difference::ChangedAcls, &what);
+            }
+        }
+    }
+
     fn access_records(&self, fixed: &StaticConfig, findings: &mut Findings) -> Vec<Record> {
         if !self.acls.is_empty() && fixed.text_of(broker_keys::AUTHORIZER_CLASS_NAME).is_none() {
             findings.reject(
@@ -141,16 +162,8 @@ impl State {
             );
         }
 
-        let mut records = Vec::new();
-        for acl in self.acls.values() {
-            if let Err(problem) = acl.validate() {
-                findings.reject(format!(
-                    "an ACL of {} on {} is invalid here: {problem}; remove it with kafka-acls",
-                    acl.principal, acl.name
-                ));
-            }
-            records.push(acl.record(true));
-        }
+        self.check_acls(fixed, findings);
+        let mut records = Vec::from_iter(self.acls.values().map(|acl| acl.record(true)));
         for ((user, mechanism), credential) in &self.credentials {
             records
                 .push(ScramCredentialV1::new(user.clone(), *mechanism, credential.clone()).into());

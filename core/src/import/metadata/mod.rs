@@ -2,6 +2,7 @@
 
 mod configs;
 mod format_step;
+mod defaults;
 mod image;
 mod records;
 
@@ -10,10 +11,9 @@ pub(super) use self::records::State;
 use self::records::{ABORT_TRANSACTION, BEGIN_TRANSACTION, END_TRANSACTION};
 use super::{
     ImportError,
-    coordinators::DECOMPRESSED_BYTES_MAX,
     disk::{Disk, Listing},
     kafka_files::QUORUM_STATE,
-    segments::{self, Segment},
+    segments::{self, DECOMPRESSED_BYTES_MAX, Segment},
 };
 use crate::{
     batch::{BatchHeader, Records},
@@ -52,6 +52,7 @@ impl Metadata {
                     return Err(corrupt(&segment.path, format!("offset {next} is missing")));
                 }
                 if header.base_offset() == next {
+                    metadata.state.now_ms = header.max_timestamp();
                     metadata.replay(&segment.path, header, batch, true)?;
                     next = header.next_offset().unwrap_or(Offset::MAX);
                 }
@@ -61,7 +62,7 @@ impl Metadata {
             // The log is fsynced before each commit, so only its very end can be torn.
             let is_last = index + 1 == segments.len();
             if valid.len < segment.len
-                && (is_clean || !is_last || segment.continues_after(disk, valid.len)?)
+                && (is_clean || !is_last || segment.after(disk, valid, &[])?.is_some())
             {
                 let what = format!("the batch at byte {} is invalid", valid.len);
                 return Err(corrupt(&segment.path, what));
@@ -103,7 +104,7 @@ impl Metadata {
         };
 
         // The first leader copies the records of the format step into the log.
-        let file = Segment { path, base: 0, len };
+        let file = Segment::whole(path, 0, len);
         let valid = file.read(disk, &mut |_, header, batch| {
             self.replay(&file.path, header, batch, end > 0)
         })?;
@@ -166,6 +167,11 @@ impl Metadata {
         Ok(())
     }
 
+    /// Kafka records a broker's directories only from `metadata.version` 3.7 on.
+    pub(super) fn has_other_directories(&self) -> bool {
+        (self.state.brokers.values()).any(|directories| *directories > 1)
+    }
+
     /// Returns why the directory does not hold a whole cluster.
     pub(super) fn check_is_alone(&self, node: NodeId) -> Result<(), ImportError> {
         let state = &self.state;
@@ -181,8 +187,6 @@ impl Metadata {
             format!(
                 "node {node} is not Kafka's only controller; move a larger cluster with a cluster link"
             )
-        } else if state.brokers.values().any(|directories| *directories > 1) {
-            "Kafka has several log directories; move all partitions into one, and restart Kafka with only that in log.dirs".to_owned()
         } else if state.needs_zookeeper {
             "Kafka's migration from ZooKeeper is not finished; finish it".to_owned()
         } else {

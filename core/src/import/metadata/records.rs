@@ -3,7 +3,7 @@
 use crate::{
     acl::Acl,
     config::OverrideMap,
-    controller::image::ResourceKind,
+    controller::{features::KAFKA_METADATA_VERSION, image::ResourceKind},
     coordinator::{CorruptRecord, Decoded, Reader},
     ids::{Epoch, NodeId, Uuid},
     security::Credential,
@@ -90,6 +90,10 @@ pub(in crate::import) struct Topic {
 pub(in crate::import) struct Partition {
     pub(super) replicas: Vec<NodeId>,
     pub(in crate::import) leader_epoch: Epoch,
+    /// Zero for a partition from a snapshot.
+    pub(in crate::import) created_ms: i64,
+    /// When it lost its leader, if it has none.
+    pub(in crate::import) leaderless_ms: Option<i64>,
 }
 
 /// The entity types of a quota, each with a name or else as the default entity.
@@ -97,10 +101,16 @@ pub(super) type Entity = Vec<(String, Option<String>)>;
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::import) struct State {
+    /// The time of the record that is being replayed; zero in a snapshot.
+    pub(super) now_ms: i64,
+    /// The highest `metadata.version` of the release that ran last. The cluster's own may be lower.
+    pub(super) release_level: i16,
     pub(super) features: SortedMap<String, i16>,
     /// Each with the number of its log directories, if Kafka records them.
     pub(super) brokers: SortedMap<NodeId, usize>,
     pub(in crate::import) topics: SortedMap<Uuid, Topic>,
+    /// The names of the topics that were deleted after the snapshot.
+    pub(in crate::import) removed_topics: SortedSet<String>,
     /// By resource type and name.
     pub(super) configs: SortedMap<(i8, String), OverrideMap>,
     pub(super) acls: SortedMap<Uuid, Acl<'static>>,
@@ -148,7 +158,10 @@ impl State {
             endpoint.end()
         })?;
         record.array::<(), ()>(|feature| {
-            let (_name, _min, _max) = (feature.str()?, feature.i16()?, feature.i16()?);
+            let (name, _min, max) = (feature.str()?, feature.i16()?, feature.i16()?);
+            if name == KAFKA_METADATA_VERSION.0 {
+                self.release_level = max;
+            }
             feature.end()
         })?;
         let (_rack, _is_fenced) = (record.nullable_str()?, record.i8()?);
@@ -173,6 +186,7 @@ impl State {
     fn remove_topic(&mut self, record: &mut Reader<'_>, _: usize) -> Decoded<()> {
         let topic = self.topics.remove(&Uuid(record.fixed()?));
         let name = topic.ok_or(NO_SUCH_PARTITION)?.name;
+        self.removed_topics.insert(name.clone());
         self.configs.remove(&(ResourceKind::Topic.code(), name));
         Ok(())
     }
@@ -181,11 +195,13 @@ impl State {
         let (index, topic_id) = (record.i32()?, Uuid(record.fixed()?));
         let replicas = nodes(record)?;
         let (_isr, _removing, _adding) = (nodes(record)?, nodes(record)?, nodes(record)?);
-        let (_leader, leader_epoch) = (record.i32()?, Epoch(record.i32()?));
+        let (leader, leader_epoch) = (record.i32()?, Epoch(record.i32()?));
 
         let partition = Partition {
             replicas,
             leader_epoch,
+            created_ms: self.now_ms,
+            leaderless_ms: (leader < 0).then_some(self.now_ms),
         };
         let topic = self.topics.get_mut(&topic_id).ok_or(NO_SUCH_PARTITION)?;
         topic.partitions.insert(index, partition);
@@ -198,8 +214,12 @@ impl State {
         let partition = topic.and_then(|it| it.partitions.get_mut(&index));
         let partition = partition.ok_or(NO_SUCH_PARTITION)?;
         record.end_with_tags(|tag, field| {
-            if tag == 1 && field.i32()? != NO_LEADER_CHANGE {
-                partition.leader_epoch.0 = partition.leader_epoch.0.saturating_add(1);
+            if tag == 1 {
+                let leader = field.i32()?;
+                if leader != NO_LEADER_CHANGE {
+                    partition.leader_epoch.0 = partition.leader_epoch.0.saturating_add(1);
+                    partition.leaderless_ms = (leader < 0).then_some(self.now_ms);
+                }
             } else if tag == 2 {
                 partition.replicas = nodes(field)?;
             }

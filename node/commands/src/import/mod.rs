@@ -36,12 +36,38 @@ pub struct ImportArgs {
     /// Report the sizes, the space needed and what would differ, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Go on despite these differences from Kafka; sets seedlog.import.allow
+    #[arg(
+        long,
+        value_name = "KINDS",
+        value_delimiter = ',',
+        conflicts_with = "remove_kafka"
+    )]
+    #[arg(value_parser = ["missing-records", "changed-acls", "no-streams-groups"])]
+    allow: Vec<String>,
+    /// End the records whose transaction is unknown this way; sets seedlog.import.unresolved.transactions
+    #[arg(long, value_name = "OUTCOME", value_parser = ["commit", "abort"], conflicts_with = "remove_kafka")]
+    unresolved_transactions: Option<String>,
     /// After an import, delete Kafka's files; the node must be stopped
     #[arg(long)]
     remove_kafka: bool,
     /// With --remove-kafka: delete them even if Kafka has run on them since the import
     #[arg(long, requires = "remove_kafka")]
     accept_data_loss: bool,
+}
+
+impl ImportArgs {
+    /// Returns the node's options, with the settings that the flags stand for.
+    fn node(&self) -> StartArgs {
+        let (allow, unresolved) = (
+            broker_keys::SEEDLOG_IMPORT_ALLOW.name(),
+            broker_keys::SEEDLOG_IMPORT_UNRESOLVED_TRANSACTIONS.name(),
+        );
+        let allow = (!self.allow.is_empty()).then(|| format!("{allow}={}", self.allow.join(",")));
+        let outcome =
+            (self.unresolved_transactions.as_ref()).map(|it| format!("{unresolved}={it}"));
+        self.node.with_override(allow).with_override(outcome)
+    }
 }
 
 /// The reasons why a directory cannot be imported or used.
@@ -76,7 +102,7 @@ struct Site<'a> {
 }
 
 pub fn run(args: &ImportArgs) -> ExitCode {
-    let config = match start::load(&args.node) {
+    let config = match start::load(&args.node()) {
         Ok(config) => config,
         Err(error) => return start::config_error(error),
     };

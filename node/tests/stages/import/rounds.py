@@ -54,6 +54,7 @@ broker.heartbeat.interval.ms=300
 broker.session.timeout.ms=2000
 log.cleaner.backoff.ms=200
 log.cleaner.dedupe.buffer.size=4194304
+log.message.timestamp.after.max.ms=3600000
 log.index.size.max.bytes=65536
 log.initial.task.delay.ms=500
 log.flush.offset.checkpoint.interval.ms=2000
@@ -66,6 +67,11 @@ seedlog.import.kafka=true
 def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as server:
         return int(server.getsockname()[1])
+
+
+def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
+    return entry
 
 
 def compare(kafka: list[str], seedlog: list[str], number: int) -> None:
@@ -289,10 +295,6 @@ class Stage:
         with self.kafka() as kafka:
             self.site.await_port(kafka)
             subprocess.run(self.java("fixture", self.site), check=True)
-
-        def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-            entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
-            return entry
 
         # Preallocated indexes stay too long for their segments, but need not fill the tests' disks.
         for index in self.site.data.glob("*/*index"):

@@ -112,14 +112,18 @@ impl Value for StateTopics {
     fn decode(bytes: &[u8]) -> Decoded<Self> {
         let (mut reader, _) = Reader::value(bytes, 0)?;
         let mut topics = Self::new();
-        for is_deleting in [false, false, true] {
+        for (is_initializing, is_deleting) in [(true, false), (false, false), (false, true)] {
             reader.array::<(), ()>(|reader| {
                 let (id, name) = (Uuid(reader.fixed()?), reader.id()?);
-                let initialized = if is_deleting {
+                let mut initialized = if is_deleting {
                     SortedSet::new()
                 } else {
                     reader.array(Reader::i32)?
                 };
+                // Kafka lists the partitions whose state it has only begun to create.
+                if is_initializing {
+                    initialized.clear();
+                }
                 topics.insert(
                     id,
                     StateTopic {
