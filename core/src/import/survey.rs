@@ -75,7 +75,11 @@ impl<'a> Volume<'a> {
         findings: &mut Findings,
     ) -> Result<Vec<Partition>, ImportError> {
         if self.metadata.has_other_directories() {
-            findings.differ(MissingRecords, "Kafka has several log directories, and this is one of them; move all partitions into it, and restart Kafka with only that in log.dirs");
+            findings.note(
+                "Kafka had several log directories, and only this one's checkpoints are read; in a partition from another, records that \
+                 kafka-delete-records has deleted may come back"
+                    .to_owned(),
+            );
         }
 
         let (mut partitions, mut uncreated) = (Vec::new(), Vec::new());
@@ -197,6 +201,7 @@ impl<'a> Volume<'a> {
         // A directory without checkpoints has only held the metadata.
         let name = known.name.to_string();
         self.root.has(files::RECOVERY_POINT)
+            && !self.metadata.has_other_directories()
             && self.is_recent(known.created_ms)
             && !known.is_checkpointed
             && self.root.has(&name) == self.root.has_directory(&name)

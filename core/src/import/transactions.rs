@@ -290,7 +290,7 @@ fn describe(owners: &[&Owner<'_>]) -> String {
     match owners {
         [] => "Kafka's coordinator has no transaction for them".to_owned(),
         _ => format!(
-            "Kafka wrote no marker between its transactions, of which {} committed, {} aborted and {} is open",
+            "Kafka wrote no marker between its transactions, of which {} committed and {} aborted, with {} still open",
             count(Some(true)),
             count(Some(false)),
             count(None)

@@ -96,10 +96,6 @@ def second_directory(volume: Volume, release: str) -> None:
 
     for partition in other.glob("orders-*"):
         partition.rename(volume.site.data / partition.name)
-    if release != "3.6":
-        volume.refuses("restart Kafka with only that")
-        with volume.kafka():
-            assert volume.read("orders") == list(range(400))
     with volume.imported():
         assert volume.read("orders") == list(range(400))
 
