@@ -7,6 +7,9 @@
     reason = "an error in a helper should fail the calling test"
 )]
 
+#[path = "import/links.rs"]
+mod links;
+
 use std::{collections::BTreeMap, fs, path::Path, process::Command, sync::LazyLock};
 
 use bytes::Bytes;
@@ -67,7 +70,7 @@ fn path(relative: &str) -> FilePath {
 impl Volume {
     fn with(files: &Files) -> Self {
         let mut volume = Self {
-            disk: Disk::new(1),
+            disk: Disk::new(2),
             changes_left: usize::MAX,
         };
         for (name, content) in files {
@@ -155,17 +158,20 @@ impl import::Disk for Volume {
         true
     }
 
+    fn link_count(&mut self, name: &str) -> Result<u64, StorageFault> {
+        self.disk.link_count(&path(name))
+    }
+
     fn change(&mut self, change: Change<'_>) -> Result<(), StorageFault> {
         let left = self.changes_left.checked_sub(1);
         self.changes_left = left.ok_or(StorageFault::new(FaultKind::Io))?;
         let result = match change {
             Change::CreateDir(dir) => self.disk.apply(&FileOp::CreateDir { dir: path(dir) }),
-            Change::Write(name, at, bytes) => self.write(name, at, Bytes::copy_from_slice(bytes)),
-            // The disk has no hard links. A copy is no more durable than the file of a killed Kafka.
-            Change::Share(from, to) => {
-                let content = Bytes::copy_from_slice(self.disk.read_file(from).unwrap());
-                self.write(to, 0, content)
+            Change::Write(name, 0, _) if self.disk.read_file(name).is_some() => {
+                panic!("{name} exists")
             }
+            Change::Write(name, at, bytes) => self.write(name, at, Bytes::copy_from_slice(bytes)),
+            Change::Link(from, to) => return self.disk.link(&path(from), &path(to)),
             Change::SyncFile(name) => self.on_file(name, false, |disk| {
                 disk.sync_at_once(&[FILE], &[]);
                 Ok(OpResult::Done)

@@ -5,21 +5,22 @@ use bytes::Bytes;
 use super::ImportError;
 use crate::{
     sorted::SortedMap,
-    storage::{DirEntry, EntryKind, FaultKind, StorageFault},
+    storage::{DirEntry, EntryKind, FaultKind, LinkCounts, StorageFault},
 };
 
 /// No checkpoint, producer snapshot or properties file of Kafka is larger.
 const SMALL_FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// A change of the log directory. None names an existing file of Kafka's, except as the source of [`Self::Share`].
+/// A change of the log directory. None names an existing file of Kafka's, except as the source of [`Self::Link`].
 #[derive(Clone, Copy, Debug)]
 pub enum Change<'a> {
     /// Creates a directory.
     CreateDir(&'a str),
-    /// Writes to a file at a position, and creates the file if it is missing.
+    /// At position 0, creates a file, and fails if the name exists. At any other, continues the file that was created last. So no
+    /// write reaches a link to a file of Kafka's.
     Write(&'a str, u64, &'a [u8]),
-    /// Gives the first file's content a second name. Nobody writes to it afterwards.
-    Share(&'a str, &'a str),
+    /// Makes a hard link to the first file. After an error, the link may exist.
+    Link(&'a str, &'a str),
     /// Fsyncs a file.
     SyncFile(&'a str),
     /// Fsyncs a directory.
@@ -38,8 +39,11 @@ pub trait Disk {
     /// Reads bytes, and fewer only at the end of the file.
     fn read(&mut self, path: &str, at: u64, len: usize) -> Result<Bytes, StorageFault>;
 
-    /// Returns whether [`Change::Share`] of this file takes no space.
+    /// Returns whether a [`Change::Link`] to this file is worth trying, and takes no space.
     fn can_share(&mut self, path: &str) -> bool;
+
+    /// Returns the link count that the file system reports, which may be wrong.
+    fn link_count(&mut self, path: &str) -> Result<u64, StorageFault>;
 
     /// Performs a change.
     fn change(&mut self, change: Change<'_>) -> Result<(), StorageFault>;
@@ -129,7 +133,7 @@ pub(super) fn read_exactly(
 pub(super) fn perform(disk: &mut dyn Disk, change: Change<'_>) -> Result<(), ImportError> {
     let (Change::CreateDir(path)
     | Change::Write(path, ..)
-    | Change::Share(_, path)
+    | Change::Link(_, path)
     | Change::SyncFile(path)
     | Change::SyncDir(path)
     | Change::Rename(_, path)
@@ -176,13 +180,20 @@ impl Output {
         Ok(())
     }
 
-    /// Shares Kafka's file of the same path.
-    pub(super) fn share(&mut self, disk: &mut dyn Disk, path: &str) -> Result<(), ImportError> {
+    /// Shares Kafka's file of the same path, if the node will be able to tell that it is shared. Otherwise the caller copies it.
+    pub(super) fn share(&mut self, disk: &mut dyn Disk, path: &str) -> Result<bool, ImportError> {
         let own = format!("{}/{path}", self.root);
-        perform(disk, Change::Share(path, &own))?;
+        let before = disk.link_count(path).unwrap_or(0);
+        let is_linked = disk.change(Change::Link(path, &own)).is_ok();
+        let after = is_linked.then(|| [path, &own].map(|it| disk.link_count(it).unwrap_or(0)));
+        if LinkCounts::observed(before, after) != LinkCounts::Exact {
+            // NFS can make a link and still report an error.
+            return perform(disk, Change::Remove(&own)).map(|()| false);
+        }
+
         // Kafka may never have fsynced it.
         self.files.push(own);
-        Ok(())
+        Ok(true)
     }
 
     /// Fsyncs everything. After all writes, one commit of the file system covers many small files.

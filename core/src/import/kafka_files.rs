@@ -13,6 +13,7 @@ use crate::{
         },
         names::{self, METADATA_LOG},
     },
+    sorted::SortedSet,
 };
 
 pub(super) const QUORUM_STATE: &str = "quorum-state";
@@ -28,7 +29,8 @@ const FILES: [&str; 8] = [
     "bootstrap.checkpoint",
     ".lock",
 ];
-/// An empty file in the imported directory. The rest of its name is the fingerprint of Kafka's partitions at the import.
+/// A file in the imported directory. The rest of its name is the fingerprint of Kafka's partitions at the import, and its lines are
+/// the checksums of their files. Release 0.4.0 left it empty.
 const MARKER: &str = "imported-from-kafka.";
 
 /// Returns whether Kafka has run on a directory. One that it has only formatted has no data.
@@ -52,6 +54,8 @@ pub struct KafkaFiles {
     names: Vec<String>,
     bytes: u64,
     fingerprint: u32,
+    /// One for the name and length of each segment, and one for the leader epochs of each partition.
+    checksums: Vec<u32>,
 }
 
 impl KafkaFiles {
@@ -64,6 +68,7 @@ impl KafkaFiles {
                 .map(|it| it.1)
                 .sum(),
             fingerprint: 0,
+            checksums: Vec::new(),
         };
         for name in root.directories().filter(|name| is_partition_name(name)) {
             let listing = Listing::read(disk, name)?;
@@ -96,9 +101,13 @@ impl KafkaFiles {
         // One that has served has begun a leader epoch in each partition.
         let mut state = name.to_owned();
         for (segment, len) in listing.files().filter(|it| segment_base(it.0).is_some()) {
-            state += &format!(" {segment} {len}");
+            let file = format!(" {segment} {len}");
+            self.checksums.push(checksum(name, file.as_bytes()));
+            state += &file;
         }
-        for part in [state.as_bytes(), &listing.content(disk, EPOCH_FILE)?] {
+        let epochs = listing.content(disk, EPOCH_FILE)?;
+        (self.checksums).extend((!epochs.is_empty()).then(|| checksum(name, &epochs)));
+        for part in [state.as_bytes(), &epochs] {
             self.fingerprint = crc32c::crc32c_append(self.fingerprint, part);
         }
         Ok(())
@@ -114,17 +123,37 @@ impl KafkaFiles {
         format!("{MARKER}{:08x}", self.fingerprint)
     }
 
+    /// Returns the content of the marker.
+    pub(super) fn checksums(&self) -> String {
+        let lines = self.checksums.iter().map(|it| format!("{it:08x}\n"));
+        Vec::from_iter(lines).concat()
+    }
+
     /// Returns the names of the files and directories, some of which may be missing.
     #[must_use]
     pub fn names(&self) -> &[String] {
         &self.names
     }
 
-    /// Returns false only if [`DATA_DIR`] is an import of these partitions as they are now, or if their removal has begun.
+    /// Returns whether they may hold records that [`DATA_DIR`] has not imported. Files that are gone hold none.
     pub fn have_changed(&self, disk: &mut dyn Disk) -> Result<bool, ImportError> {
         // A removal begins with the identity.
         let can_start = Listing::read(disk, "")?.has(META_PROPERTIES);
-        Ok(can_start && !Listing::read(disk, DATA_DIR)?.has(&self.marker()))
+        let imported = Listing::read(disk, DATA_DIR)?;
+        if !can_start || imported.has(&self.marker()) {
+            return Ok(false);
+        }
+
+        let mut known = SortedSet::new();
+        for (name, _) in imported.files().filter(|it| it.0.starts_with(MARKER)) {
+            let content = imported.content(disk, name)?;
+            let content = String::from_utf8_lossy(&content);
+            known.extend(content.lines().flat_map(|it| u32::from_str_radix(it, 16)));
+        }
+
+        // After a removal, Kafka's image formats the directory again, but creates no partition.
+        let is_node = imported.has(META_PROPERTIES);
+        Ok(!is_node || self.checksums.iter().any(|it| !known.contains(it)))
     }
 
     /// Removes them. After an interruption, Kafka cannot start on the rest, and the removal can be repeated.
@@ -143,6 +172,10 @@ impl KafkaFiles {
         }
         perform(disk, Change::SyncDir(DATA_DIR))
     }
+}
+
+fn checksum(partition: &str, state: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(partition.as_bytes()), state)
 }
 
 /// Includes the names that Kafka gives a directory which it has set aside.

@@ -81,7 +81,7 @@ pub struct Import {
     meta: MetaProperties,
     image: MetadataImage,
     partitions: Vec<Partition>,
-    marker: String,
+    kafka_files: KafkaFiles,
     notes: Vec<String>,
     now: Timestamp,
 }
@@ -133,7 +133,7 @@ impl Import {
             meta,
             image,
             partitions,
-            marker: kafka_files.marker(),
+            kafka_files,
             notes: findings.finish()?,
             now: target.now,
         })
@@ -216,19 +216,20 @@ impl Import {
             self.checkpoint(|it| it.known().log_start),
             self.checkpoint(Partition::end),
         );
+        let (marker, checksums) = (self.kafka_files.marker(), self.kafka_files.checksums());
         for (name, content) in [
             (files::LOG_START, starts.as_bytes()),
             (files::RECOVERY_POINT, ends.as_bytes()),
             (files::HIGH_WATERMARK, ends.as_bytes()),
             (files::META_PROPERTIES, &self.meta.encode()),
-            (&self.marker, &[]),
+            (&marker, checksums.as_bytes()),
         ] {
             output.write(disk, name, 0, content)?;
         }
         output.sync(disk)?;
 
         // No lock excludes a Kafka that began to start just before the import.
-        if KafkaFiles::read(disk)?.marker() != self.marker {
+        if KafkaFiles::read(disk)?.marker() != marker {
             return Err(ImportError::changed("a partition"));
         }
         Ok(())

@@ -436,7 +436,7 @@ impl Partition {
                     segment.base,
                     "a shared file keeps its name"
                 );
-                writer.output.share(disk, &segment.path)?;
+                writer.is_shared = writer.output.share(disk, &segment.path)?;
             }
             let valid = segment.read(disk, &mut |disk, header, batch| {
                 let rewritten = self.rewrites.apply(header, batch);

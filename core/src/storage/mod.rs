@@ -11,6 +11,7 @@
 //!    file whose directory was never synced.
 //! 4. Every operation completes exactly once, with its result or a [`StorageFault`]. It may take any time.
 //! 5. After a failed `Sync` it is unknown which bytes are durable, so the core takes that log directory offline.
+//! 6. No operation changes what a hard link outside the log directory shows. The driver copies such a file first.
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 
@@ -19,12 +20,15 @@ use bytes::Bytes;
 mod atomic_file;
 #[cfg(any(test, feature = "contract"))]
 pub mod contract;
+mod link_counts;
 mod op;
 mod part;
 mod record_buffer;
 mod record_write;
 
 pub use atomic_file::{AtomicFile, ReadFile, ReadProgress};
+#[doc(hidden)]
+pub use link_counts::LinkCounts;
 pub use op::{
     Completion, DirEntry, EntryKind, FaultKind, FileOp, OpResult, StorageFault, StorageOp,
     SyncTarget,

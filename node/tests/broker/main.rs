@@ -19,6 +19,7 @@ mod embedded_faults;
 mod fencing;
 mod formats;
 mod formatting;
+mod hard_links;
 mod io_threads;
 mod key_stores;
 mod lasting_faults;

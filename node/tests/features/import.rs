@@ -143,6 +143,41 @@ fn kafkas_files_are_removed_only_from_a_stopped_node_that_has_all_their_records(
 }
 
 #[test]
+fn kafkas_leftovers_stop_no_start_and_are_reported() {
+    let dir = temp_dir();
+    let site = kafka_site(dir.path());
+    let path = |name: &str| site.log_dir().join(name);
+    let identity = fs::read(path("meta.properties")).unwrap();
+    let reports_files = || {
+        let broker = site.start();
+        assert_eq!(Connection::to(broker.address()).values("large").len(), 30);
+        let status = shell::run(&broker.address().to_string(), "cluster status", b"");
+        assert!(broker.stop().success());
+        String::from_utf8_lossy(&status.stdout).contains("Kafka's files on broker 1 hold")
+    };
+    assert!(import(&site, &[]).0);
+
+    // The operator frees space by hand.
+    fs::remove_dir_all(path("large-0")).unwrap();
+    fs::remove_file(path("orders-0/00000000000000000000.log")).unwrap();
+    assert!(reports_files());
+
+    // A removal is interrupted after its first step.
+    fs::remove_file(path("meta.properties")).unwrap();
+    assert!(reports_files());
+    assert!(import(&site, &["--remove-kafka"]).0);
+    assert!(!reports_files());
+
+    // Kafka's image formats the directory, and fails.
+    fs::write(path("meta.properties"), identity).unwrap();
+    fs::create_dir(path("__cluster_metadata-0")).unwrap();
+    fs::write(path("__cluster_metadata-0/00000000000000000000.log"), "x").unwrap();
+    assert!(reports_files());
+    assert!(import(&site, &["--remove-kafka"]).0);
+    assert!(kafka_files(&site.log_dir()).is_empty());
+}
+
+#[test]
 fn mistakes_cost_none_of_kafkas_files() {
     let dir = temp_dir();
     let site = kafka_site(dir.path());

@@ -21,6 +21,7 @@ mod file;
 mod journal;
 mod lane;
 mod ledger;
+mod links;
 mod loss;
 pub(crate) mod oracle;
 mod outage;
@@ -35,12 +36,15 @@ pub use device::{Device, DeviceEvent, DiskFault, DiskTally, InFlight, Latency};
 pub use fields::field_bits;
 pub use file::Survival;
 pub use ledger::StoredBatch;
+#[doc(hidden)]
+pub use links::LinkFaults;
 pub use loss::Loss;
 pub use tree::InodeId;
 
 use errors::{EXISTS, IS_A_DIR, NO_SPACE, NOT_A_DIR, NOT_EMPTY, NOT_FOUND};
 use file::Content;
 use ledger::Ledger;
+use links::Links;
 use tree::{Body, Tree};
 
 // Released names.
@@ -52,6 +56,7 @@ pub use self::{CorruptionSite as DamageDone, StoredBatch as BatchMark};
 pub struct Disk {
     tree: Tree,
     ledger: Ledger,
+    links: Links,
     handles: BTreeMap<FileId, InodeId>,
     /// Counts everything that took effect or completed; orders changes, completions and syncs.
     step: u64,
@@ -79,6 +84,7 @@ impl Disk {
         Self {
             tree: Tree::new(log_dirs),
             ledger: Ledger::default(),
+            links: Links::default(),
             handles: BTreeMap::new(),
             step: 0,
             capacity: None,
@@ -381,12 +387,14 @@ impl Disk {
         let used = self.capacity.map(|capacity| (capacity, self.tree.used()));
         let step = self.step;
         let content = self.tree.file_mut(id).ok_or(NOT_FOUND)?;
+        let overwrites = at < content.len();
         if let Some((capacity, used)) = used
             && used + wide(end.saturating_sub(content.len())) > capacity
         {
             return Err(NO_SPACE);
         }
         content.write(step, at, parts);
+        self.change_other_names(id, overwrites, |it| it.write(step, at, parts));
         self.note_change(id, at);
         Ok(OpResult::Done)
     }
@@ -400,7 +408,9 @@ impl Disk {
         let step = self.step;
         let content = self.tree.file_mut(id).ok_or(NOT_FOUND)?;
         let from = len.min(content.len());
+        let overwrites = len < content.len();
         content.truncate(step, len);
+        self.change_other_names(id, overwrites, |it| it.truncate(step, len));
         self.note_change(id, from);
         Ok(OpResult::Done)
     }
@@ -449,6 +459,9 @@ impl Disk {
         }
         let parent = self.directory(&path.parent())?;
         self.tree.unlink(self.step, parent, path.name());
+        if path.name().ends_with(".deleted") {
+            self.reclaim(id);
+        }
         Ok(OpResult::Done)
     }
 
@@ -456,7 +469,13 @@ impl Disk {
         let Some(id) = self.tree.resolve(dir) else {
             return Ok(OpResult::Done);
         };
+        let entries = self
+            .tree
+            .entries(id)
+            .filter(|_| dir.name().ends_with("-delete"));
+        let files = Vec::from_iter(entries.into_iter().flat_map(BTreeMap::values).copied());
         self.remove_inside(id);
+        files.into_iter().for_each(|file| self.reclaim(file));
         if !dir.relative().is_empty() {
             let parent = self.directory(&dir.parent())?;
             self.tree.unlink(self.step, parent, dir.name());

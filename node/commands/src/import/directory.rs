@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File, TryLockError},
     io::{self, Read as _, Seek as _, SeekFrom},
-    os::unix::fs::{FileExt as _, MetadataExt as _, chown},
+    os::unix::fs::{FileExt as _, MetadataExt as _, chown, fchown},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -18,7 +18,7 @@ use seedlog_core::{
     import::{Change, Disk, size},
     storage::{DirEntry, EntryKind, StorageFault},
 };
-use seedlog_server::files::{fault, private};
+use seedlog_server::files::{fault, file_system::FileSystem, private};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -30,17 +30,23 @@ pub(super) struct Directory {
     print: fn(&str),
     reported_at: Instant,
     locks: Vec<File>,
+    /// The file that was created last, with its path. Its name may be a link of another import's by now.
+    created: Option<(String, File)>,
 }
 
 impl Directory {
     pub(super) fn new(root: &Path, print: fn(&str)) -> Self {
-        let metadata = fs::metadata(root).ok().filter(|_| geteuid().is_root());
+        // Kafka's user writes this file at each start. The directory itself often belongs to root.
+        let paths = [root.join("__cluster_metadata-0/quorum-state"), root.into()];
+        let owners = paths.iter().filter_map(|path| fs::metadata(path).ok());
+        let metadata = (owners.min_by_key(|it| it.uid() == 0)).filter(|_| geteuid().is_root());
         Self {
             root: root.to_owned(),
             owner: metadata.map(|it| (it.uid(), it.gid())),
             print,
             reported_at: Instant::now(),
             locks: Vec::new(),
+            created: None,
         }
     }
 
@@ -48,8 +54,9 @@ impl Directory {
         &self.root
     }
 
-    /// Needs no write access to Kafka's lock file, and creates none. The error is a message for the operator.
-    pub(super) fn lock(&mut self) -> Result<(), String> {
+    /// Needs no write access to Kafka's lock file, and creates none. Returns false if Kafka holds the lock. The error is a message
+    /// for the operator.
+    pub(super) fn lock(&mut self) -> Result<bool, String> {
         let directory = File::open(&self.root).map_err(|error| error.to_string())?;
         // Not every network file system can lock a directory.
         if matches!(directory.try_lock(), Err(TryLockError::WouldBlock)) {
@@ -58,17 +65,17 @@ impl Directory {
         self.locks.push(directory);
 
         let file = match File::open(self.root.join(".lock")) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
             result => {
                 result.map_err(|error| format!(".lock: {error}{}", self.access_remedy(".lock")))?
             }
         };
         match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
             Ok(()) => self.locks.push(file),
-            Err(Errno::AGAIN | Errno::ACCESS) => return Err("Kafka is running; stop it".to_owned()),
+            Err(Errno::AGAIN | Errno::ACCESS) => return Ok(false),
             Err(errno) => return Err(format!(".lock: {errno}")),
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Names the owner of a path, or of its closest visible ancestor, if that is another user.
@@ -108,25 +115,33 @@ impl Directory {
         (self.owner).map_or(Ok(()), |(user, group)| chown(path, Some(user), Some(group)))
     }
 
-    fn perform(&self, change: Change<'_>) -> io::Result<()> {
+    fn write(&mut self, name: &str, at: u64, bytes: &[u8]) -> io::Result<()> {
+        if at == 0 {
+            let path = self.root.join(name);
+            let file = private::file_options(&path).create_new(true).open(&path)?;
+            if let Some((user, group)) = self.owner {
+                fchown(&file, Some(user), Some(group))?;
+            }
+            self.created = Some((name.to_owned(), file));
+        }
+        let created = self.created.as_ref().filter(|it| it.0 == name);
+        let (_, file) = created.expect("files are written one after another");
+        file.write_all_at(bytes, at)
+    }
+
+    fn perform(&mut self, change: Change<'_>) -> io::Result<()> {
+        if !matches!(change, Change::Write(..)) {
+            // NFS and FUSE cannot remove a directory with an open file.
+            self.created = None;
+        }
         let path = |relative: &str| self.root.join(relative);
         match change {
             Change::CreateDir(dir) => {
                 private::create_dir(&path(dir))?;
                 self.give_away(&path(dir))
             }
-            Change::Write(file, at, bytes) => {
-                let file = path(file);
-                private::file_options(&file)
-                    .open(&file)?
-                    .write_all_at(bytes, at)?;
-                self.give_away(&file)
-            }
-            // Some file systems have no hard links.
-            Change::Share(from, to) => fs::hard_link(path(from), path(to)).or_else(|_| {
-                fs::copy(path(from), path(to))?;
-                self.give_away(&path(to))
-            }),
+            Change::Write(file, at, bytes) => self.write(file, at, bytes),
+            Change::Link(from, to) => fs::hard_link(path(from), path(to)),
             Change::SyncFile(name) | Change::SyncDir(name) => File::open(path(name))?.sync_all(),
             Change::Rename(from, to) => fs::rename(path(from), path(to)),
             Change::Remove(name) => match fs::symlink_metadata(path(name)) {
@@ -175,10 +190,17 @@ impl Disk for Directory {
         let user = self
             .owner
             .map_or_else(|| geteuid().as_raw(), |(user, _)| user);
-        let device = fs::metadata(&self.root).ok().map(|it| it.dev());
+        let root = File::open(&self.root).ok();
+        let root = root.filter(|it| FileSystem::of(it) != FileSystem::Stacked);
+        let device = root.and_then(|it| Some(it.metadata().ok()?.dev()));
         fs::symlink_metadata(self.root.join(path)).is_ok_and(|it| {
             it.is_file() && it.uid() == user && it.mode() & 0o200 != 0 && Some(it.dev()) == device
         })
+    }
+
+    fn link_count(&mut self, path: &str) -> Result<u64, StorageFault> {
+        let metadata = fs::metadata(self.root.join(path));
+        metadata.map(|it| it.nlink()).map_err(|error| fault(&error))
     }
 
     fn change(&mut self, change: Change<'_>) -> Result<(), StorageFault> {

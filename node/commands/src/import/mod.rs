@@ -24,6 +24,7 @@ use crate::{
 };
 
 const SETTING: &str = broker_keys::SEEDLOG_IMPORT_KAFKA.name();
+const KAFKA_IS_RUNNING: &str = "Kafka is running; stop it";
 const METADATA_LOG: &str = "__cluster_metadata-0";
 /// How far a mistaken `log.dirs` is from the right one, as `/bitnami` is from `/bitnami/kafka/data`.
 const NEARBY_LEVELS: u32 = 2;
@@ -215,7 +216,9 @@ impl<'a> Site<'a> {
 
     fn check_imported(&mut self) -> Result<Option<u64>, Failure> {
         if !self.directory.root().join(META_PROPERTIES).exists() {
-            return Ok(None);
+            // An interrupted removal has left them. They are no reason not to start.
+            let files = KafkaFiles::read(&mut self.directory).ok();
+            return Ok(files.map(|it| it.bytes()).filter(|bytes| *bytes > 0));
         }
         self.verb = "use";
         self.unchanged_files().map(|files| Some(files.bytes()))
@@ -258,10 +261,14 @@ impl<'a> Site<'a> {
                 "this node is not both the only controller and a broker; move a larger cluster with a cluster link",
             ));
         }
-        self.directory.lock().map_err(|it| self.failure(it))?;
-        self.directory
-            .check_writable("")
-            .map_err(|it| self.failure(it))?;
+        let is_stopped = self.directory.lock().map_err(|it| self.failure(it))?;
+        let writable = self.directory.check_writable("");
+        if !is_stopped {
+            self.allow_only_dry_run(is_dry_run, KAFKA_IS_RUNNING)?;
+        }
+        if let Err(obstacle) = &writable {
+            self.allow_only_dry_run(is_dry_run, obstacle)?;
+        }
 
         let random = || sys::random().map_err(|error| self.failure(error.to_string()));
         let target = Target {
@@ -270,15 +277,21 @@ impl<'a> Site<'a> {
             random: [random()?, random()?],
             now: Clock::start().now().wall,
         };
-        let import =
-            Import::survey(&mut self.directory, &target).map_err(|it| self.explain(&it))?;
+        let import = Import::survey(&mut self.directory, &target).map_err(|error| {
+            let mut failure = self.explain(&error);
+            let doubt = "Kafka may have changed its files while they were read; to be sure, stop it and repeat the dry run";
+            (failure.reasons).extend((!is_stopped).then(|| doubt.to_owned()));
+            failure
+        })?;
         import.report().iter().for_each(|line| (self.print)(line));
 
         if !is_dry_run {
             Import::clear(&mut self.directory).map_err(|it| self.explain(&it))?;
         }
         let needed = import.needed_bytes();
-        if let Some(free) = self.directory.free_bytes().filter(|free| *free < needed) {
+        // A read-only copy says nothing about the space where the import will run.
+        let free = self.directory.free_bytes().filter(|_| writable.is_ok());
+        if let Some(free) = free.filter(|free| *free < needed) {
             return Err(self.failure(format!(
                 "it has {} of free space, and needs {}; free some space",
                 size(free),
@@ -301,6 +314,14 @@ impl<'a> Site<'a> {
         Ok(())
     }
 
+    fn allow_only_dry_run(&self, is_dry_run: bool, obstacle: &str) -> Result<(), Failure> {
+        if !is_dry_run {
+            return Err(self.failure(obstacle));
+        }
+        (self.print)(&format!("Note: only a dry run is possible now: {obstacle}"));
+        Ok(())
+    }
+
     /// Returns Kafka's files, unless they hold records that the import lacks.
     fn unchanged_files(&mut self) -> Result<KafkaFiles, Failure> {
         let files = KafkaFiles::read(&mut self.directory).map_err(|it| self.explain(&it))?;
@@ -309,8 +330,9 @@ impl<'a> Site<'a> {
             .map_err(|it| self.explain(&it))?
         {
             return Err(self.failure(format!(
-                "Kafka's files have changed since the import, or {DATA_DIR} is not their import, so Kafka may have records that Seedlog lacks. To keep Kafka's, move \
-                 {DATA_DIR} elsewhere and import again. To keep Seedlog's, run `seedlog import --remove-kafka --accept-data-loss`"
+                "Kafka's files have changed since the import, or {DATA_DIR} is not their import, so Kafka may have records that Seedlog lacks. To keep Seedlog's \
+                 data, run `seedlog import --remove-kafka --accept-data-loss`. To use Kafka's instead, move {DATA_DIR} elsewhere and import again; \
+                 keep it, since only it has what was written to Seedlog"
             )));
         }
         Ok(files)
@@ -342,9 +364,11 @@ impl<'a> Site<'a> {
                 self.failure("it has not been imported, or the import is incomplete, or this user cannot read it")
             );
         }
-        self.directory.lock().map_err(|it| self.failure(it))?;
+        if !self.directory.lock().map_err(|it| self.failure(it))? {
+            self.allow_only_dry_run(args.dry_run, KAFKA_IS_RUNNING)?;
+        }
 
-        // A running node has the shared segments open for reading only, and would go on reporting the files.
+        // A running node would go on reporting the files.
         let lock = (!args.dry_run).then(|| DirLock::take(&own, &mut Vec::new()));
         let _lock = lock
             .transpose()
@@ -355,10 +379,10 @@ impl<'a> Site<'a> {
         };
 
         // The first removal ends the way back, so the others must not fail.
-        for name in files.names().iter().map(String::as_str).chain([""]) {
-            self.directory
-                .check_writable(name)
-                .map_err(|it| self.failure(it))?;
+        let writable = (files.names().iter().map(String::as_str).chain([""]))
+            .try_for_each(|name| self.directory.check_writable(name));
+        if let Err(obstacle) = writable {
+            self.allow_only_dry_run(args.dry_run, &obstacle)?;
         }
 
         let bytes = size(files.bytes());

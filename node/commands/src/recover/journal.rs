@@ -1,28 +1,36 @@
 //! Replays the journal of a stopped broker, so that its segments can be judged and changed.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     io,
-    os::unix::fs::FileExt as _,
+    os::unix::fs::{FileExt as _, MetadataExt as _},
     path::{Path, PathBuf},
 };
 
 use seedlog_core::{
     logdir::{JournalReplay, Replayed},
-    storage::{Completion, FileId, FileOp, FilePath, LogDirId, OpResult, Owner, StorageQueue},
+    storage::{
+        Completion, FileId, FileOp, FilePath, LinkCounts, LogDirId, OpResult, Owner, StorageQueue,
+    },
 };
-use seedlog_server::files::fault;
+use seedlog_server::files::{fault, file_system::test_link_counts};
 
-use super::{failure, scan};
+use super::{failure, replace_with_prefix, scan};
 use crate::output::print_note;
 
 /// Only restores bytes that the broker had written. The caller must hold the directory's lock.
 pub(super) fn replay(root: &Path) -> io::Result<()> {
-    let (mut storage, mut files) = (StorageQueue::default(), BTreeMap::new());
+    let (mut storage, mut files) = (StorageQueue::default(), BTreeMap::<_, PathBuf>::new());
     let mut replay = JournalReplay::start(&mut storage, Owner(1), FilePath::root(LogDirId(0)));
+    let (counts, mut own) = (test_link_counts(root), BTreeSet::new());
     while let Some(op) = storage.pop() {
-        let result = perform(root, &mut files, op.op).map_err(|error| fault(&error));
+        let unshared = match op.op {
+            FileOp::Write { file, .. } if own.insert(file) => unshare(root, &files[&file], counts),
+            _ => Ok(()),
+        };
+        let result = unshared.and_then(|()| perform(root, &mut files, op.op));
+        let result = result.map_err(|error| fault(&error));
         let replayed = replay.on_completion(&mut storage, Completion { id: op.id, result });
         let replayed = replayed.map_err(|error| {
             failure(
@@ -48,6 +56,13 @@ pub(super) fn replay(root: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+fn unshare(root: &Path, path: &Path, counts: LinkCounts) -> io::Result<()> {
+    match counts.must_copy(path.metadata()?.nlink().saturating_sub(1), true) {
+        true => replace_with_prefix(root, path, u64::MAX),
+        false => Ok(()),
+    }
 }
 
 fn perform(root: &Path, files: &mut BTreeMap<FileId, PathBuf>, op: FileOp) -> io::Result<OpResult> {

@@ -3,7 +3,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Write as _},
+    io::{self, Read as _, Write as _},
     os::unix::fs::{MetadataExt as _, fchown},
     path::{Path, PathBuf},
     process::ExitCode,
@@ -180,26 +180,27 @@ fn recover(args: &RecoverArgs, root: &Path, topic: &str, partition: i32) -> io::
             backup.display()
         ))?;
         let path = root.join(segment.relative());
-        if fs::metadata(&path).is_ok_and(|it| it.nlink() > 1) {
-            unshare(root, &path).map_err(|error| failure(&path, error))?;
-        }
-        let file = File::options().write(true).open(&path);
-        file.and_then(|file| file.set_len(*len))
-            .and_then(|()| sync(&path))
-            .map_err(|error| failure(&path, error))?;
+        replace_with_prefix(root, &path, *len).map_err(|error| failure(&path, error))?;
     }
     apply(root, plan)
 }
 
-/// Replaces a segment with a copy, so that its truncation leaves a hard link whole, such as Kafka's after an import.
-fn unshare(root: &Path, path: &Path) -> io::Result<()> {
-    // Recovery removes a leftover of this name.
-    let copy = path.with_extension("log.cleaned");
-    fs::copy(path, &copy)?;
-    set_owner(root, &File::open(&copy)?)?;
-    sync(&copy)?;
-    fs::rename(copy, path)?;
+/// Replaces a file with a copy of its first `len` bytes. Its other names, such as Kafka's or a backup's, keep the whole.
+fn replace_with_prefix(root: &Path, path: &Path, len: u64) -> io::Result<()> {
+    // Recovery removes a segment's leftover by its suffix.
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".copy.cleaned");
+    copy(root, path, temporary.as_ref(), len)?;
+    fs::rename(temporary, path)?;
     sync(path.parent().unwrap_or(root))
+}
+
+/// Copies at most `len` bytes to a new file, even if `to` is a link to `from`.
+fn copy(root: &Path, from: &Path, to: &Path, len: u64) -> io::Result<()> {
+    let mut copy = private::create_file(to)?;
+    set_owner(root, &copy)?;
+    io::copy(&mut File::open(from)?.take(len), &mut copy)?;
+    copy.sync_all()
 }
 
 fn apply(root: &Path, plan: &Plan) -> io::Result<()> {
@@ -212,7 +213,7 @@ fn apply(root: &Path, plan: &Plan) -> io::Result<()> {
     print(plan.next_step())
 }
 
-/// Copies the segment that will be truncated, and links the later ones, which will be removed.
+/// Links the segment that will be replaced, and the later ones, which will be removed.
 fn back_up(root: &Path, name: &TopicPartition, first: &str) -> io::Result<PathBuf> {
     let mut paths = (1..u128::MAX)
         .map(|number| root.join(set_aside_name(name, Uuid(number.to_be_bytes()), "corrupt")));
@@ -226,8 +227,8 @@ fn back_up(root: &Path, name: &TopicPartition, first: &str) -> io::Result<PathBu
             let (file, from) = (entry.file_name(), entry.path());
             if from.extension().is_some_and(|it| it == "log") && file >= *first {
                 let to = backup.join(&file);
-                if file == first || fs::hard_link(&from, &to).is_err() {
-                    fs::copy(&from, &to)?;
+                if fs::hard_link(&from, &to).is_err() {
+                    copy(root, &from, &to, u64::MAX)?;
                 }
                 sync(&to)?;
             }
@@ -241,9 +242,7 @@ fn back_up(root: &Path, name: &TopicPartition, first: &str) -> io::Result<PathBu
 fn replace(root: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     let (path, temporary) = (root.join(name), root.join(format!("{name}.tmp")));
     let write = || {
-        let mut file = private::file_options(&temporary)
-            .truncate(true)
-            .open(&temporary)?;
+        let mut file = private::create_file(&temporary)?;
         set_owner(root, &file)?;
         file.write_all(content)?;
         file.sync_all()?;

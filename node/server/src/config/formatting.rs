@@ -173,12 +173,7 @@ impl Format {
             }
         }
         let temporary = dir.join(format!("{FILE}.tmp"));
-        let mut options = private::file_options(&temporary);
-        let mut file = options
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(&temporary)?;
+        let mut file = private::create_file(&temporary)?;
         file.write_all(text.as_bytes())?;
         inherit_owner(&temporary);
         file.sync_all()?;

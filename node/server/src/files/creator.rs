@@ -11,7 +11,7 @@ use std::{
 
 use super::private;
 
-use seedlog_core::storage::FileOp;
+use seedlog_core::storage::{FileOp, LinkCounts};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::{Files, workers::Done};
@@ -82,11 +82,13 @@ impl Files {
     /// Starts to create the entry of an operation. `None` if it creates nothing, or if no client could be delayed by it.
     pub(crate) fn create_ahead(&mut self, op: &FileOp) -> Option<Ticket> {
         let creator = self.creator.as_mut().filter(|_| self.is_serving)?;
+        // The table would take the file for an old one, and copy it.
+        let must_see_creation = self.table.link_counts() == LinkCounts::Wrong;
         let entry = match op {
             FileOp::CreateDir { dir } => Entry::Directory(self.table.locate(dir).ok()?),
             FileOp::Open {
                 path, create: true, ..
-            } => Entry::File(self.table.locate(path).ok()?),
+            } if !must_see_creation => Entry::File(self.table.locate(path).ok()?),
             _ => return None,
         };
         creator.entries.send(entry).ok()?;

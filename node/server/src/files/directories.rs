@@ -1,8 +1,11 @@
 //! Directory operations: list, create, rename and remove.
 
-use std::{fs, io};
+use std::{fs, io, path::Path};
 
-use seedlog_core::storage::{DirEntry, EntryKind, FilePath, OpId, OpResult};
+use seedlog_core::{
+    log::partition_metadata,
+    storage::{DirEntry, EntryKind, FilePath, OpId, OpResult},
+};
 
 use super::{Files, lock::LOCK_FILE, workers::Job};
 
@@ -60,11 +63,8 @@ impl Files {
         // Freeing even one block can wait for the device, and a restart replaces a file in every partition.
         let held = self.table.hold(&new);
         let table = &self.table;
-        self.tracked_paths.rename(
-            (from, to),
-            |path| table.locate(path),
-            || fs::rename(old, new),
-        )?;
+        self.tracked_paths
+            .rename((from, to), |path| table.locate(path), || rename(&old, &new))?;
         if from != to {
             self.table.removed(&replaced);
             self.table.renamed(from, to);
@@ -110,4 +110,28 @@ impl Files {
         self.table.removed(&detached);
         Ok(Job::RemoveDir { id, path })
     }
+}
+
+/// Moves a directory entry by entry where it cannot be renamed, as in a lower layer of overlayfs.
+///
+/// The core renames only a directory that it gives up. After a crash, each file is in one of the two, and the topic id is still in
+/// the old one, so that the next start gives that up again.
+fn rename(old: &Path, new: &Path) -> io::Result<()> {
+    match fs::rename(old, new) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices && old.is_dir() => {}
+        result => return result,
+    }
+
+    super::private::create_dir_all(new)?;
+    let names = fs::read_dir(old)?.map(|entry| Ok(entry?.file_name()));
+    let names = names.collect::<io::Result<Vec<_>>>()?;
+    for is_last in [false, true] {
+        for name in &names {
+            if is_last == (name == partition_metadata::FILE_NAME) {
+                rename(&old.join(name), &new.join(name))?;
+            }
+        }
+        fs::File::open(new)?.sync_all()?;
+    }
+    fs::remove_dir(old)
 }

@@ -118,7 +118,7 @@ impl Files {
             || (self.reserve).admits(size, table.dirs(), || table.log_dir(file));
         if fits
             && !self.hot.commits_inline(file, size)
-            && self.table.entry(file).is_some_and(|it| it.order.is_idle())
+            && (self.table.entry(file)).is_some_and(|it| it.order.is_idle() && it.own_from == 0)
             && let Ok(target) = self.table.handle_for_write(file)
         {
             self.hot.on_write(file, size);

@@ -24,6 +24,8 @@ mod descriptors;
 mod directories;
 mod fault;
 #[doc(hidden)]
+pub mod file_system;
+#[doc(hidden)]
 pub mod imported;
 mod journal;
 mod lock;
@@ -42,6 +44,7 @@ mod sync_set;
 mod syncing;
 mod table;
 mod tracked_paths;
+mod unsharing;
 mod workers;
 
 #[doc(hidden)]
@@ -66,6 +69,7 @@ use reserve::Reserve;
 use syncing::{HotFile, Waiting};
 use table::Table;
 use tracked_paths::{TrackedPath, TrackedPaths};
+use unsharing::Unsharing;
 use workers::{Job, Workers};
 
 /// All files of this process's log directories.
@@ -77,6 +81,7 @@ pub struct Files {
     /// `None` if its thread could not start; the event loop then creates files itself.
     creator: Option<creator::Creator>,
     copying: copying::Copying,
+    unsharing: Unsharing,
     pending: PendingWrites,
     /// The size of the writes that wait for another thread's operation on their file.
     waiting_write_bytes: usize,
@@ -127,14 +132,17 @@ impl Files {
             syncs: Vec::new(),
         };
         let buffers = Buffers::default();
-        let workers = Workers::new(dirs.to_vec(), buffers.clone(), done.clone());
+        let link_counts = dirs.iter().map(|dir| file_system::test_link_counts(dir));
+        let link_counts = link_counts.max().unwrap_or_default();
+        let workers = Workers::new(dirs.to_vec(), link_counts, buffers.clone(), done.clone());
         workers.prestart();
         Ok(Self {
-            table: Table::new(dirs.to_vec(), open_max),
+            table: Table::new(dirs.to_vec(), link_counts, open_max),
             tracked_paths: TrackedPaths::default(),
             workers,
             copying: copying::Copying::new(done.clone(), open_max),
             creator: creator::Creator::start(done).ok(),
+            unsharing: Unsharing::default(),
             pending: PendingWrites::default(),
             waiting_write_bytes: 0,
             reserve: Reserve::default(),
@@ -214,13 +222,19 @@ impl Files {
         self.start(op, completed);
     }
 
-    fn start(&mut self, op: StorageOp, completed: &mut Vec<Completion>) {
+    fn start(&mut self, mut op: StorageOp, completed: &mut Vec<Completion>) {
         if op
             .op
             .file()
             .is_some_and(|file| self.waiting.writes_to(file))
         {
             self.write_waiting(completed);
+        }
+        if self.may_reach_other_name(&op.op) {
+            let Some(free) = self.unless_shared(op, completed) else {
+                return;
+            };
+            op = free;
         }
         let (mut fits, mut is_record) = (true, false);
         if let FileOp::Write { file, at, data } = &op.op {

@@ -2,7 +2,7 @@
 //!
 //! Reads run concurrently with each other and with writes past their end, so an append never waits for a cold read. An operation
 //! that could change the bytes being read waits, and so do all later ones. Everything waits for a [commit](super::journal), and for
-//! the writes that an [I/O thread](super::copying) has.
+//! the writes that an [I/O thread](super::copying) has, and for a [replacement](super::unsharing) of the file.
 
 use std::collections::VecDeque;
 
@@ -15,6 +15,7 @@ pub(super) struct Order {
     /// The highest end position of the reads in flight.
     reads_end: u64,
     is_committing: bool,
+    is_unsharing: bool,
     /// The writes in flight. They belong to one job, which performs them in order.
     writes: usize,
     waiting: VecDeque<StorageOp>,
@@ -32,6 +33,10 @@ impl Order {
     /// Puts back an operation that was about to start.
     pub(super) fn wait_first(&mut self, op: StorageOp) {
         self.waiting.push_front(op);
+    }
+
+    pub(super) const fn set_unsharing(&mut self, is_unsharing: bool) {
+        self.is_unsharing = is_unsharing;
     }
 
     pub(super) const fn has_writes(&self) -> bool {
@@ -91,7 +96,7 @@ impl Order {
 
     const fn conflicts(&self, op: &FileOp) -> bool {
         match op {
-            _ if self.is_committing || self.writes > 0 => true,
+            _ if self.is_committing || self.is_unsharing || self.writes > 0 => true,
             FileOp::Read { .. } => false,
             FileOp::Write { at, .. } => *at < self.reads_end,
             _ => self.reads > 0,

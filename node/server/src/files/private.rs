@@ -37,6 +37,17 @@ pub fn create_dir_all(path: &Path) -> io::Result<()> {
         .create(path)
 }
 
+/// Creates a new file in place of any leftover, which it does not empty: that may have another name.
+pub fn create_file(path: &Path) -> io::Result<File> {
+    let create = || file_options(path).read(true).create_new(true).open(path);
+    match create() {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            fs::remove_file(path).and_then(|()| create())
+        }
+        result => result,
+    }
+}
+
 /// Returns options that open `path` for writing, and create it if it is missing.
 pub fn file_options(path: &Path) -> OpenOptions {
     let mut options = File::options();

@@ -2,6 +2,9 @@
 //!
 //! Freeing a gigabyte at once blocks every fsync on the device, for up to a second with the `discard` mount option. A file is
 //! unlinked first, so a crash leaves nothing to resume. Readers hold a shared lock, and their file stays whole until they close it.
+//!
+//! Shrinking destroys a file under all its names, so it needs proof that none is left: a link count of 0 on a local file system
+//! whose counts were tested. Any other file is only closed.
 
 use std::{
     collections::VecDeque,
@@ -17,13 +20,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use seedlog_core::storage::{Completion, OpId, OpResult};
+use rustix::param::page_size;
+use seedlog_core::storage::{Completion, LinkCounts, OpId, OpResult};
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{Done, OpenFile, Space, descriptors::retry_on_shortage, fault, workers::locked};
+use super::{
+    Done, OpenFile, Space, descriptors::retry_on_shortage, fault, file_system::FileSystem,
+    workers::locked,
+};
 
-/// Also the alignment of each new length. A truncation inside a large folio would zero bytes that `sendfile` has queued.
-const STEP_BYTES: u64 = 2 << 20;
 /// Between commits, each step is followed by a pause of this many times its duration.
 const PAUSE_FACTOR: u32 = 6;
 /// A journaling file system returns at once, and discards the blocks with its next commit.
@@ -55,7 +60,7 @@ impl Directory {
             .filter(|entry| {
                 entry
                     .metadata()
-                    .is_ok_and(|it| it.is_file() && it.len() >= STEP_BYTES)
+                    .is_ok_and(|it| it.is_file() && it.len() >= step_bytes(page_size()))
             })
             .map(|entry| entry.path())
             .collect();
@@ -102,15 +107,16 @@ struct Queue {
 #[derive(Debug, Default)]
 pub(super) struct Reclaimer {
     log_dirs: Vec<PathBuf>,
+    link_counts: LinkCounts,
     queue: Mutex<Queue>,
-
     has_committed: AtomicBool,
 }
 
 impl Reclaimer {
-    pub(super) fn new(log_dirs: Vec<PathBuf>) -> Arc<Self> {
+    pub(super) fn new(log_dirs: Vec<PathBuf>, link_counts: LinkCounts) -> Arc<Self> {
         Arc::new(Self {
             log_dirs,
+            link_counts,
             ..Self::default()
         })
     }
@@ -128,10 +134,11 @@ impl Reclaimer {
         }
     }
 
-    /// Removes a directory, on this thread if it has no large file.
+    /// Removes a directory, on this thread if it has no file to shrink.
     pub(super) fn remove(self: &Arc<Self>, directory: Directory) {
         let mut queue = locked(&self.queue);
-        if !directory.large_files.is_empty() && self.start_thread(&mut queue) {
+        let may_shrink = self.link_counts.may_shrink(0) && !directory.large_files.is_empty();
+        if may_shrink && self.start_thread(&mut queue) {
             return queue.directories.push_back(directory);
         }
         drop(queue);
@@ -192,11 +199,15 @@ impl Reclaimer {
 
     fn shrink(&self, file: &File, last_commit: &mut Instant) -> io::Result<()> {
         let metadata = file.metadata()?;
-        // A hard link, such as a backup's, keeps the content.
-        if metadata.nlink() > 0 {
+        // A client of a file server may not know yet of a link that was made there.
+        if !self.link_counts.may_shrink(metadata.nlink())
+            || FileSystem::of(file) != FileSystem::Local
+        {
             return Ok(());
         }
-        for step in (0..metadata.len().div_ceil(STEP_BYTES)).rev() {
+
+        let step_bytes = step_bytes(page_size());
+        for step in (0..metadata.len().div_ceil(step_bytes)).rev() {
             if self
                 .log_dirs
                 .iter()
@@ -206,7 +217,7 @@ impl Reclaimer {
                 break;
             }
             let start = Instant::now();
-            file.set_len(step * STEP_BYTES)?;
+            file.set_len(step * step_bytes)?;
             if self.has_committed.swap(false, Ordering::Relaxed) {
                 *last_commit = start;
             }
@@ -220,6 +231,12 @@ impl Reclaimer {
     }
 }
 
+/// Returns the size of the largest folio, which one page of 8-byte page table entries maps. It is also the alignment of each new
+/// length: a truncation inside a folio would zero bytes that `sendfile` has queued.
+const fn step_bytes(page_bytes: usize) -> u64 {
+    (page_bytes * (page_bytes / 8)) as u64
+}
+
 /// A full disk stops producers for longer than freeing a whole file does.
 fn is_short(space: Space) -> bool {
     space.free < (space.size / 20).max(1 << 30)
@@ -230,7 +247,7 @@ mod tests {
 
     use super::*;
 
-    const LEN: u64 = 3 * STEP_BYTES + 1;
+    const LEN: u64 = 3 * step_bytes(4096) + 1;
 
     /// Returns the queued descriptor, and another one.
     fn unlinked(dir: &tempfile::TempDir, name: &str, backup: Option<&str>) -> [Arc<OpenFile>; 2] {
@@ -253,14 +270,16 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn file_shrinks_only_without_readers_and_hard_links() {
-        let dir = tempfile::tempdir().unwrap();
+        // The usual directory may be an overlay.
+        let dir = tempfile::tempdir_in("/dev/shm").unwrap();
         let len = |file: &File| file.metadata().unwrap().len();
         let [read, reader] = unlinked(&dir, "read", None);
         let [linked, backup] = unlinked(&dir, "linked", Some("backup"));
         let [unused, _] = unlinked(&dir, "unused", None);
         reader.protect();
-        let reclaimer = Reclaimer::new(Vec::new());
+        let reclaimer = Reclaimer::new(Vec::new(), LinkCounts::Exact);
         for file in [&read, &linked, &unused] {
             reclaimer.push(Arc::clone(file));
         }
@@ -269,5 +288,23 @@ mod tests {
         drop(reader);
         wait_until(|| !locked(&reclaimer.queue).has_thread);
         assert_eq!((len(&read), len(&backup)), (0, LEN));
+    }
+
+    #[test]
+    fn no_file_shrinks_where_link_counts_are_not_proven() {
+        for counts in [LinkCounts::Untested, LinkCounts::Wrong] {
+            let dir = tempfile::tempdir().unwrap();
+            let [queued, other] = unlinked(&dir, "file", None);
+            let reclaimer = Reclaimer::new(Vec::new(), counts);
+            reclaimer.push(queued);
+            wait_until(|| !locked(&reclaimer.queue).has_thread);
+            assert_eq!(other.metadata().unwrap().len(), LEN);
+        }
+    }
+
+    #[test]
+    fn step_is_as_large_as_a_huge_page() {
+        let steps = [4 << 10, 16 << 10, 64 << 10].map(step_bytes);
+        assert_eq!(steps, [2 << 20, 32 << 20, 512 << 20]);
     }
 }

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use prometheus_client::metrics::histogram::Histogram;
 use seedlog_core::{
     ids::ConnectionId,
-    storage::{Completion, FileId, OpId, OpResult, Owner, RecordBuffer, StorageFault},
+    storage::{Completion, FileId, LinkCounts, OpId, OpResult, Owner, RecordBuffer, StorageFault},
 };
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -32,6 +32,7 @@ use super::{
     reclaimer::{Directory, Reclaimer},
     sync_set::SyncSet,
     tracked_paths::TrackedPath,
+    unsharing::Replacement,
 };
 use crate::{
     shard::{Buffers, READ_BYTES},
@@ -58,6 +59,8 @@ pub(crate) enum Job {
         id: OpId,
         path: PathBuf,
     },
+    /// Copy a file that may have another name, or fsync the directory afterwards.
+    Unshare(Box<Replacement>),
     /// Close an unlinked file. That frees its blocks, which is slow for a large one.
     CloseUnlinked(Arc<OpenFile>),
 }
@@ -80,7 +83,7 @@ impl Job {
         match self {
             Self::SyncFile(..) | Self::SyncPath(..) | Self::Commit(_) => Kind::Sync,
             Self::WriteBack(_) => Kind::WriteBack,
-            Self::Read(_) | Self::Warm { .. } => Kind::Read,
+            Self::Read(_) | Self::Warm { .. } | Self::Unshare(_) => Kind::Read,
             Self::RemoveDir { .. } | Self::CloseUnlinked(_) => Kind::Removal,
         }
     }
@@ -95,6 +98,8 @@ pub(crate) enum Done {
     Created,
     /// An I/O thread has finished a job.
     Copied(Copied),
+    /// A step of a file's replacement has ended.
+    Unshared(Box<Replacement>, Result<(), StorageFault>),
     /// Bytes are in the page cache, or cannot be read.
     Warmed(ConnectionId, Result<(), StorageFault>),
 }
@@ -125,11 +130,12 @@ pub(super) struct Shared {
 impl Workers {
     pub(crate) fn new(
         log_dirs: Vec<PathBuf>,
+        link_counts: LinkCounts,
         buffers: Buffers,
         done: UnboundedSender<Done>,
     ) -> Self {
         let shared = Arc::new(Shared {
-            reclaimer: Reclaimer::new(log_dirs.clone()),
+            reclaimer: Reclaimer::new(log_dirs.clone(), link_counts),
             log_dirs,
             fsyncs: OnceLock::new(),
             direct_time: Mutex::default(),
@@ -265,6 +271,7 @@ impl Shared {
                     .remove(Directory::new(id, path, self.done.clone()));
                 None
             }
+            Job::Unshare(replacement) => Some(replacement.perform()),
             Job::CloseUnlinked(file) => {
                 drop(file);
                 None

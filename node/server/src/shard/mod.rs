@@ -426,6 +426,11 @@ impl Shard {
                 self.feed_completions();
                 self.process_effects();
             }
+            Done::Unshared(replacement, result) => {
+                (self.files).on_unshared(replacement, result, &mut self.completed);
+                self.feed_completions();
+                self.process_effects();
+            }
             Done::Warmed(id, result) => {
                 let Some(socket) = self.connections.get_mut(&id).and_then(Connection::socket)
                 else {

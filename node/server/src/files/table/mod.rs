@@ -4,6 +4,7 @@ use std::{
     collections::VecDeque,
     fs::File,
     io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::{
         Arc, Weak,
@@ -14,7 +15,7 @@ use std::{
 use rustc_hash::FxHashMap;
 use seedlog_core::{
     sorted::SortedMap,
-    storage::{FileId, FilePath, LogDirId},
+    storage::{FileId, FilePath, LinkCounts, LogDirId},
 };
 
 use super::{
@@ -29,6 +30,7 @@ use super::{
 #[derive(Debug)]
 pub(crate) struct Table {
     dirs: Vec<PathBuf>,
+    link_counts: LinkCounts,
     entries: FxHashMap<FileId, Entry>,
     /// Ids by path, for renames and removals; several ids may name one path.
     by_path: SortedMap<FilePath, Vec<FileId>>,
@@ -71,6 +73,8 @@ pub(crate) struct Entry {
     pub(super) is_new: bool,
     /// Unchanged since a successful [commit](super::journal).
     pub(super) is_committed: bool,
+    /// A change from this position on reaches no other name of the file. An earlier one is [checked](super::unsharing).
+    pub(super) own_from: u64,
     pub(super) order: Order,
     /// Shared with unsent ranges.
     pub(super) truncations: Arc<Truncations>,
@@ -102,9 +106,10 @@ impl Entry {
 
 impl Table {
     /// `open_max` is exceeded only while all descriptors are in use.
-    pub(crate) fn new(dirs: Vec<PathBuf>, open_max: usize) -> Self {
+    pub(crate) fn new(dirs: Vec<PathBuf>, link_counts: LinkCounts, open_max: usize) -> Self {
         Self {
             dirs,
+            link_counts,
             entries: FxHashMap::default(),
             by_path: SortedMap::new(),
             ring: VecDeque::new(),
@@ -116,6 +121,25 @@ impl Table {
 
     pub(super) fn dirs(&self) -> &[PathBuf] {
         &self.dirs
+    }
+
+    pub(super) const fn link_counts(&self) -> LinkCounts {
+        self.link_counts
+    }
+
+    /// Iterates over the ids that have the same path as this one.
+    pub(super) fn ids_of_same_file(&self, id: FileId) -> impl Iterator<Item = FileId> {
+        let ids = self.path(id).and_then(|path| self.by_path.get(path));
+        ids.into_iter().flatten().copied()
+    }
+
+    /// Makes ids refer to the copy that has replaced their file.
+    pub(super) fn redirect(&mut self, ids: &[FileId], copy: &Arc<OpenFile>) {
+        for id in ids {
+            if let Some(handle) = self.entries.get_mut(id).and_then(|it| it.handle.as_mut()) {
+                *handle = Arc::clone(copy);
+            }
+        }
     }
 
     /// Finds the log directory of a file that was not removed.
@@ -138,6 +162,9 @@ impl Table {
 
     /// Opens a file under a new id and returns its length.
     pub(crate) fn open(&mut self, id: FileId, path: FilePath, create: bool) -> io::Result<u64> {
+        // Where link counts prove nothing, only its creation shows that a file has no other name.
+        let is_created =
+            create && self.link_counts == LinkCounts::Wrong && !self.locate(&path)?.try_exists()?;
         let handle = self.open_file(&path, create)?;
         let metadata = handle.metadata()?;
         if metadata.is_dir() {
@@ -151,6 +178,8 @@ impl Table {
             }
         }
         let is_new = metadata.len() == 0 && ids.is_empty();
+        let other_links = metadata.nlink().saturating_sub(1);
+        let is_own = is_created || !self.link_counts.must_copy(other_links, true);
         ids.push(id);
         self.entries.insert(
             id,
@@ -162,6 +191,7 @@ impl Table {
                 dirty: false,
                 is_new,
                 is_committed: false,
+                own_from: if is_own { 0 } else { u64::MAX },
                 order: Order::default(),
                 truncations: Arc::default(),
                 unpinned: Weak::new(),
@@ -355,10 +385,16 @@ impl Table {
         } else {
             File::options()
         };
-        // A truncation then fails, and the replica is fetched again. Only a follower truncates a sealed segment.
-        let is_shared = !create && super::imported::is_shared_with_kafka(&os_path);
-        options.read(true).write(!is_shared);
-        let file = self.with_descriptor(|| options.open(&os_path))?;
+        options.read(true).write(true);
+        self.open_with(|| options.open(&os_path))
+    }
+
+    /// Opens a file that counts against the limit.
+    pub(super) fn open_with(
+        &mut self,
+        open: impl FnMut() -> io::Result<File>,
+    ) -> io::Result<Arc<OpenFile>> {
+        let file = self.with_descriptor(open)?;
         Ok(OpenFile::new(file, &self.open))
     }
 

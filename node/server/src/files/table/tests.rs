@@ -3,7 +3,7 @@ use super::*;
 #[test]
 fn a_long_run_of_dirty_files_stays_open_while_clean_ones_can_be_closed() {
     let dir = tempfile::tempdir().unwrap();
-    let mut table = Table::new(vec![dir.path().to_owned()], 200);
+    let mut table = Table::new(vec![dir.path().to_owned()], LinkCounts::Exact, 200);
     for number in 0..600 {
         let path = FilePath::root(LogDirId(0)).join(&number.to_string());
         table.open(FileId(number), path, true).unwrap();
@@ -16,7 +16,7 @@ fn a_long_run_of_dirty_files_stays_open_while_clean_ones_can_be_closed() {
 #[test]
 fn unused_files_are_closed_unless_dirty_and_reopen_on_demand() {
     let dir = tempfile::tempdir().unwrap();
-    let mut table = Table::new(vec![dir.path().to_owned()], 100);
+    let mut table = Table::new(vec![dir.path().to_owned()], LinkCounts::Exact, 100);
     let ids @ [unused, used, dirty] = [1, 2, 3].map(FileId);
     for id in ids {
         let path = FilePath::root(LogDirId(0)).join(&id.0.to_string());

@@ -15,6 +15,7 @@ use super::{reserve::Space, *};
 
 mod copying;
 mod journal;
+mod unsharing;
 
 /// Real files, driven as the shard drives them.
 struct RealFiles {
@@ -51,6 +52,10 @@ impl Host for RealFiles {
                     self.files.on_done(completion, file, &mut completed);
                 }
                 Some(Done::Copied(copied)) => self.files.on_copied(copied, &mut completed),
+                Some(Done::Unshared(replacement, result)) => {
+                    self.files.on_unshared(replacement, result, &mut completed);
+                    self.files.sync_waiting(&mut completed);
+                }
                 other => panic!("unexpected worker result: {other:?}"),
             }
         }
