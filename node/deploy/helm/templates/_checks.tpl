@@ -55,23 +55,6 @@
 {{- $kubectl := print "kubectl -n " $.Release.Namespace }}
 {{- fail (printf "a StatefulSet cannot change storage.size from %s to %s. To enlarge the volumes while the pods run:\n  %s get pvc -o name -l app.kubernetes.io/name=seedlog,app.kubernetes.io/instance=%s | xargs %s patch -p '%s'\n  %s delete statefulset %s --cascade=orphan\nThen repeat this upgrade." $size $wanted $kubectl $name $kubectl $patch $kubectl $name) }}
 {{- end }}
-
-{{- /* A rollout goes from the highest pod down, and the pods of chart 0.3.0 stop without asking. */}}
-{{- if ne (($.Values.updateStrategy).type | default "") "OnDelete" }}
-{{- $down := "" }}
-{{- range until (int .spec.replicas) }}
-{{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) }}
-{{- $isReady := false }}
-{{- range ($pod.status).conditions }}
-{{- if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = true }}{{ end }}
-{{- end }}
-{{- if not $isReady }}
-{{- $down = printf "%s-%d" $name . }}
-{{- else if and $down (not (first $pod.spec.containers).lifecycle) }}
-{{- fail (printf "pod %s is not ready, and pod %s of the previous chart would stop regardless. Repair %s first. If that takes new values:\n  1. kubectl -n %s delete statefulset %s --cascade=orphan\n  2. upgrade with --set updateStrategy.type=OnDelete\n  3. delete pod %s, and wait until it is ready\n  4. upgrade with --set updateStrategy.type=RollingUpdate" $down $pod.metadata.name $down $.Release.Namespace $name $down) }}
-{{- end }}
-{{- end }}
-{{- end }}
 {{- end }}
 
 {{- /* A first install that never formed a cluster may still be corrected. */}}

@@ -1,4 +1,4 @@
-# Pods of chart 0.3.0 mount this. Newer pods have the files in their spec, and an upgrade compares its values with these.
+# An upgrade compares its values with these. The pods have the files in their spec.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -154,23 +154,6 @@ def test_removed_pods_wait_for_their_decommission(release: Release) -> None:
         release.await_healthy()
 
 
-def test_pods_of_the_old_chart_are_not_rolled_while_one_is_down(release: Release) -> None:
-    release.values["image"] = OLD_IMAGE
-    writer = release.start(old_chart())
-    with writer.writing("upgrade from the old chart with pod 0 down"):
-        volume = release.break_volume(0)
-        release.values["image"] = IMAGE
-        assert "kafka-0 is not ready" in release.try_deploy().stderr
-
-        release.kubectl("delete", "statefulset", "kafka", "--cascade=orphan")
-        release.deploy("--set", "updateStrategy.type=OnDelete")
-        release.repair_volume(volume)
-        release.kubectl("delete", "pod", "kafka-0")
-        wait("kafka-0 to return", lambda: 0 in release.pods() and is_ready(release.pods()[0]))
-        release.deploy("--set", "updateStrategy.type=RollingUpdate")
-        release.await_rollout()
-
-
 def test_the_chart_still_runs_the_old_image(release: Release) -> None:
     release.values["image"] = OLD_IMAGE
     writer = release.start()
