@@ -37,11 +37,11 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version-file: .python-version
       # On Linux it builds in a container with glibc 2.28, so that the binary runs on older systems.
       - uses: PyO3/maturin-action@v1
         with:
-          rust-toolchain: 1.95.0
+          rust-toolchain: 1.100.1
           manylinux: "2_28"
           args: --manifest-path node/Cargo.toml --profile dist --out wheels
       - name: Test the wheel
@@ -78,7 +78,7 @@ jobs:
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: "17"
+          java-version: "25"
       - uses: actions/download-artifact@v5
         with:
           pattern: binary-*

@@ -19,7 +19,7 @@ jobs:
           - {swarm: cluster, options: --cluster}
     runs-on: ubuntu-24.04
     timeout-minutes: 240
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     env:
       SEEDLOG_SWEEP: "1"
     steps:

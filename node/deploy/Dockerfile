@@ -1,5 +1,5 @@
 # Build from the repository root: docker build -f node/deploy/Dockerfile -t seedlog .
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --locked --profile dist -p seedlog

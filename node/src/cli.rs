@@ -178,7 +178,6 @@ fn parse() -> Cli {
 }
 
 /// Runs the command that the process was started with.
-#[must_use]
 pub fn main() -> ExitCode {
     interrupts::exit_by_default();
     seedlog_kafka_tools::run().unwrap_or_else(|| execute(parse().command))

@@ -31,15 +31,15 @@ impl Digest {
         // Two lanes: the multiplications of one do not wait for the other's.
         let mut even = self.state;
         let mut odd = START;
-        let mut pairs = bytes.chunks_exact(16);
-        for pair in pairs.by_ref() {
+        let (pairs, remainder) = bytes.as_chunks::<16>();
+        for pair in pairs {
             let (low, high) = pair.split_at(8);
             even = (even ^ read_word(low)).wrapping_mul(FACTOR).rotate_left(31);
             odd = (odd ^ read_word(high)).wrapping_mul(FACTOR).rotate_left(31);
         }
         self.state = even;
         self.word(odd);
-        for rest in pairs.remainder().chunks(8) {
+        for rest in remainder.chunks(8) {
             self.word(read_word(rest));
         }
         self.word(u64::try_from(bytes.len()).unwrap_or(u64::MAX));

@@ -173,7 +173,7 @@ impl Partition {
         let begins_at_base = self.end == segment.base && !self.has_pending_gap;
         let valid = segment.read(disk, &mut |_, header, batch| {
             if self.parts.is_empty() {
-                self.first_ms.get_or_insert(header.max_timestamp());
+                self.first_ms.get_or_insert_with(|| header.max_timestamp());
                 self.oldest_ms = self.oldest_ms.max(Some(header.max_timestamp()));
             }
             self.skip_to(header.base_offset());

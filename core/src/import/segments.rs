@@ -136,7 +136,7 @@ impl Segment {
         let is_valid = first <= header.base_offset()
             && header.last_offset()?.saturating_sub(self.base) <= i32::MAX.into()
             && is_intact(batch);
-        Some((header, header.next_offset()?)).filter(|_| is_valid)
+        is_valid.then_some((header, header.next_offset()?))
     }
 
     /// Makes `chunk` hold the bytes that claim to be a batch at `position`, and returns their number.
@@ -258,7 +258,7 @@ impl Segment {
     ) -> Result<Vec<u64>, ImportError> {
         let name = self.path.rsplit('/').next().unwrap_or_default();
         let index = listing.content(disk, &name.replace(".log", ".index"))?;
-        let entries = index.chunks_exact(8);
+        let entries = index.as_chunks::<8>().0.iter();
         let mut positions = Vec::from_iter(entries.map(|it| u64::from((&it[4..]).get_u32())));
         positions.sort_unstable();
         positions.dedup();

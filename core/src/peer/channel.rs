@@ -172,7 +172,7 @@ impl PeerChannel {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let state = match self.state {
-            State::Down { retry_at } => Some(retry_at).filter(|_| !self.waiting.is_empty()),
+            State::Down { retry_at } => (!self.waiting.is_empty()).then_some(retry_at),
             State::Dialling { deadline, .. } => Some(deadline),
             State::Up { .. } => None,
         };

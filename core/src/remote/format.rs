@@ -115,7 +115,10 @@ impl Block {
     pub(crate) fn aborted(&self, offsets: Range<Offset>) -> Vec<AbortedTxn> {
         let entries = self
             .aborted
-            .chunks_exact(ABORTED_BYTES)
+            .as_chunks::<ABORTED_BYTES>()
+            .0
+            .iter()
+            .map(|it| it.as_slice())
             .map(|mut entry| AbortedTxn {
                 producer_id: entry.get_i64(),
                 first_offset: entry.get_i64(),
@@ -208,7 +211,10 @@ impl Index {
             return None;
         };
         let blocks = entries
-            .chunks_exact(ENTRY_BYTES)
+            .as_chunks::<ENTRY_BYTES>()
+            .0
+            .iter()
+            .map(|it| it.as_slice())
             .map(|mut entry| BlockEntry {
                 end: entry.get_i64(),
                 max_timestamp: entry.get_i64(),

@@ -41,7 +41,7 @@ pub(crate) async fn shrink(args: &TestArgs, failed: &RunReport) -> Result<Option
     if let Some(&first) = suspects.first() {
         let before = (0..first).rfind(|it| failed.faults[*it].has_fired);
         // The start of the application occurs only once.
-        let again = Some(first).filter(|_| before.is_some());
+        let again = before.is_some().then_some(first);
         candidates.extend(
             again
                 .into_iter()

@@ -124,7 +124,8 @@ fn produce_p99(client: &mut Connection, is_done: impl Fn() -> bool) -> f64 {
         thread::sleep(PAUSE);
         let begin = Instant::now();
         client.append("stream", &[7; 240]).unwrap();
-        Some(begin.elapsed().as_secs_f64()).filter(|_| !is_done())
+        let latency = begin.elapsed().as_secs_f64();
+        (!is_done()).then_some(latency)
     }));
     latencies[latencies.len() * 99 / 100]
 }

@@ -1,22 +1,17 @@
 """A cluster for one test or more."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from ._binary import SeedlogError, binary
 from ._faults import Fault, FaultOptions, describe
 from ._process import DevProcess
 from ._record import Record, parse_record
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack as Keywords
 
 _COMMAND_TIMEOUT_SECONDS = 120
 _POLL_SECONDS = 0.1
@@ -124,39 +119,39 @@ class Cluster:
         """Waits up to `timeout` seconds until a group has committed every record of a topic."""
         _wait(f"group {group} did not consume {topic}", timeout, lambda: self._lags(group, topic))
 
-    def drop_request(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
+    def drop_request(self, broker: int | None = None, **options: Unpack[FaultOptions]) -> Fault:
         """Closes the connection instead of handling a request."""
         return self._inject("drop-request", broker, options)
 
-    def drop_response(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
+    def drop_response(self, broker: int | None = None, **options: Unpack[FaultOptions]) -> Fault:
         """Handles a request, and closes the connection instead of sending the response."""
         return self._inject("drop-response", broker, options)
 
-    def reject_produce(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
+    def reject_produce(self, broker: int | None = None, **options: Unpack[FaultOptions]) -> Fault:
         """Fails a Produce request with `error_code`; by default INVALID_RECORD, which clients do not retry."""
         return self._inject("reject-produce", broker, options)
 
-    def hold_request(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
+    def hold_request(self, broker: int | None = None, **options: Unpack[FaultOptions]) -> Fault:
         """Delays requests until the fault ends."""
         return self._inject("hold-request", broker, options)
 
-    def hold_response(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
+    def hold_response(self, broker: int | None = None, **options: Unpack[FaultOptions]) -> Fault:
         """Delays responses until the fault ends."""
         return self._inject("hold-response", broker, options)
 
-    def kill(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
+    def kill(self, broker: int | None = None, **options: Unpack[FaultOptions]) -> Fault:
         """Stops a broker without a flush. It restarts on the same ports when the fault ends."""
         return self._inject("kill", broker, options)
 
-    def pause(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
+    def pause(self, broker: int | None = None, **options: Unpack[FaultOptions]) -> Fault:
         """Freezes a broker."""
         return self._inject("pause", broker, options)
 
-    def partition(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
+    def partition(self, broker: int | None = None, **options: Unpack[FaultOptions]) -> Fault:
         """Stalls the traffic between a broker and the other nodes. Clients still reach it."""
         return self._inject("partition", broker, options)
 
-    def hold_replication(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
+    def hold_replication(self, broker: int | None = None, **options: Unpack[FaultOptions]) -> Fault:
         """Keeps the other brokers from replicating from a broker, which keeps its leaderships."""
         return self._inject("hold-replication", broker, options)
 

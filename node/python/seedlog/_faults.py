@@ -1,7 +1,5 @@
 """The client of the HTTP API of `seedlog dev --faults`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Owns a `seedlog dev` process and its directory."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import re

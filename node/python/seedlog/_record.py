@@ -1,7 +1,5 @@
 """The records that `seedlog consume --json` prints."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from dataclasses import dataclass

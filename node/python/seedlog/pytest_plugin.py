@@ -1,7 +1,5 @@
 """The fixtures, the `seedlog` marker and the report of a failure."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from typing import Any
 
@@ -60,7 +58,7 @@ def _seedlog_heal() -> Iterator[None]:
 
 # An old-style wrapper, which pytest 7 supports too.
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport() -> Generator[None, Any, None]:
+def pytest_runtest_makereport() -> Generator[None, Any]:
     """Adds the log and the faults of every running cluster, also those of wider fixtures, to the report of a failure."""
     report: pytest.TestReport = (yield).get_result()
     if report.failed:

@@ -77,7 +77,7 @@ fn noise(seed: u32, len: u32) -> Vec<u8> {
 }
 
 async fn produce(producer: Producer) {
-    for number in 0.. {
+    for number in 0..=u32::MAX {
         producer
             .send(Record::new(
                 "in",

@@ -134,6 +134,22 @@ pub(crate) struct Health {
     has_had_fault: bool,
 }
 
+const fn is_routine(fault: &Fault) -> bool {
+    matches!(
+        fault,
+        Fault::Join { .. }
+            | Fault::CleanStop { .. }
+            | Fault::Lull { .. }
+            | Fault::Ordered {
+                order: Order::ElectPreferred { .. }
+            }
+            | Fault::Audit {
+                audit: Audit::Reassignment | Audit::Rebalance | Audit::Decommission,
+                ..
+            }
+    )
+}
+
 impl Health {
     pub(super) fn new(nodes: usize) -> Self {
         Self {
@@ -210,19 +226,7 @@ impl Health {
     }
 
     pub(crate) fn see_fault(&mut self, at: SimTime, fault: &Fault) {
-        self.has_had_fault |= !matches!(
-            fault,
-            Fault::Join { .. }
-                | Fault::CleanStop { .. }
-                | Fault::Lull { .. }
-                | Fault::Ordered {
-                    order: Order::ElectPreferred { .. }
-                }
-                | Fault::Audit {
-                    audit: Audit::Reassignment | Audit::Rebalance | Audit::Decommission,
-                    ..
-                }
-        );
+        self.has_had_fault |= !is_routine(fault);
         match *fault {
             Fault::Pause { node, for_ms }
             | Fault::Starve { node, for_ms, .. }

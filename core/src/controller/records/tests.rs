@@ -380,7 +380,7 @@ fn truncated_or_corrupt_records_never_panic() {
                 }
             }
         }
-        let mut longer = bytes.clone();
+        let mut longer = bytes;
         longer.push(0);
         assert!(Record::decode(&longer).is_err());
     }

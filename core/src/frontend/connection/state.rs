@@ -120,7 +120,7 @@ impl Connection {
                     && self.backlog.front().is_some_and(|it| is_produce(&it.bytes))
             }
         };
-        let counted = Some(self.produces).filter(|_| is_producing);
+        let counted = is_producing.then_some(self.produces);
         produces.set(&mut self.counted, counted.unwrap_or_default());
         let bytes = self.bytes - self.counted.bytes + self.unsent_bytes;
         memory.set(connection, &mut self.pinned, bytes);

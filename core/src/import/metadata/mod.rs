@@ -1,8 +1,8 @@
 //! Replays Kafka's metadata log, as its only voter would after a restart.
 
 mod configs;
-mod format_step;
 mod defaults;
+mod format_step;
 mod image;
 mod records;
 

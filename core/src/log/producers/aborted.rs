@@ -100,7 +100,9 @@ impl AbortedIndex {
         let Some(covered) = covered.filter(|bytes| crc32c::crc32c(bytes) == digest.crc) else {
             return false;
         };
-        let entries = covered.chunks_exact(ENTRY_BYTES).map(|mut entry| {
+        let (entries, _) = covered.as_chunks::<ENTRY_BYTES>();
+        let entries = entries.iter().map(|entry| {
+            let mut entry = entry.as_slice();
             entry.advance(2);
             AbortedTxn {
                 producer_id: entry.get_i64(),

@@ -283,20 +283,16 @@ impl Source<'_> {
 
 /// Feeds offset index entries to a search; false if they are corrupt.
 pub(super) fn feed_offsets(search: &mut IndexSearch<OffsetEntry>, bytes: &[u8]) -> bool {
-    let entries: Vec<_> = bytes
-        .chunks_exact(OFFSET_ENTRY_BYTES)
-        .filter_map(OffsetEntry::decode)
-        .collect();
+    let (entries, _) = bytes.as_chunks::<OFFSET_ENTRY_BYTES>();
+    let entries = Vec::from_iter(entries.iter().filter_map(|it| OffsetEntry::decode(it)));
     entries.is_sorted_by(|a, b| a.position < b.position)
         && search.feed(&entries, |entry| entry.relative.into())
 }
 
 /// Feeds time index entries to a search; false if they are corrupt.
 pub(super) fn feed_times(search: &mut IndexSearch<TimeEntry>, bytes: &[u8]) -> bool {
-    let entries: Vec<_> = bytes
-        .chunks_exact(TIME_ENTRY_BYTES)
-        .filter_map(TimeEntry::decode)
-        .collect();
+    let (entries, _) = bytes.as_chunks::<TIME_ENTRY_BYTES>();
+    let entries = Vec::from_iter(entries.iter().filter_map(|it| TimeEntry::decode(it)));
     entries.is_sorted_by(|a, b| a.relative < b.relative)
         && search.feed(&entries, |entry| entry.timestamp)
 }

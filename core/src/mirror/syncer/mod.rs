@@ -266,8 +266,8 @@ impl Syncer {
         self.cadences.on_reading(host, &mut reading);
         self.late_ends = late::review(image, link, &reading, &mut notes);
         let has_mirrors = keep_following(image, link, &mut reading, &mut notes);
-        self.freshness.age_ms_max = Some(host.shared.offsets_age_ms_max)
-            .filter(|_| has_mirrors && !host.has_planted(Planted::STALE_OFFSETS_ARE_GREEN));
+        let can_be_stale = has_mirrors && !host.has_planted(Planted::STALE_OFFSETS_ARE_GREEN);
+        self.freshness.age_ms_max = can_be_stale.then_some(host.shared.offsets_age_ms_max);
         let mut interval_ms = host.shared.sync_interval_ms;
         if let Some(changes) = self
             .promotion

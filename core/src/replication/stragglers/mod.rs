@@ -223,7 +223,7 @@ impl Stragglers {
 
     /// Returns when a straggler is next due for [`Self::review`].
     pub(super) fn review_at(&self, straggler: &Straggler) -> Option<Instant> {
-        let last = Some(straggler.reviewed_at).filter(|_| !self.timeout.is_zero())?;
+        let last = (!self.timeout.is_zero()).then_some(straggler.reviewed_at)?;
         if straggler.reviews >= SLOW_TIMEOUTS * REVIEWS_PER_TIMEOUT {
             // It probably has to stay, in many partitions.
             return Some(last + self.timeout);
@@ -257,7 +257,7 @@ impl Stragglers {
         // Only the time in which this partition has waited counts against the follower.
         let follower = self.followers.entry(straggler.node).or_default();
         let silence = follower.silence(now).min(now.since(straggler.since));
-        follower.awaited = Some(others).filter(|_| !silence.is_zero());
+        follower.awaited = (!silence.is_zero()).then_some(others);
 
         // If all followers are slow, the cause is the leader or the load, and a smaller ISR would not help.
         let excess = if self.planted.has(Planted::STRAGGLER_JUDGED_ALONE) {

@@ -5,6 +5,7 @@
 
 use super::table::from_table;
 
+#[expect(unreachable_pub, reason = "`reexport` needs these to be public")]
 mod all {
     pub use kacrab_protocol::generated::*;
 

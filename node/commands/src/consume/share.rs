@@ -214,7 +214,7 @@ impl Member<'_> {
                 fetched => result = result.and(fetched),
             }
         }
-        self.cluster = Some(cluster).filter(|_| is_current);
+        self.cluster = is_current.then_some(cluster);
         result.map(|()| leaders > 0)
     }
 

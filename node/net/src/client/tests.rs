@@ -88,7 +88,7 @@ async fn unsent_bytes_are_counted() {
         let mut driver = Talker::driver(&listener);
         assert!(matches!(driver.next().await, DriverEvent::Event(())));
         // The system has accepted the connection, and ends it with the listener.
-        let listener = Some(listener).filter(|_| !hangs_up);
+        let listener = (!hangs_up).then_some(listener);
         let left = driver.finish(Duration::from_millis(200)).await;
         assert!(left > FRAME, "{left}");
         drop(listener);

@@ -254,7 +254,7 @@ async fn timer(shard: Shared) {
 
 /// Periodically closes idle connections and frees unused memory.
 async fn sweep(shard: Shared) {
-    for round in 1_u64.. {
+    for round in 1..=u64::MAX {
         tokio::time::sleep(SWEEP).await;
         let mut shard = shard.borrow_mut();
         if round.is_multiple_of(SHRINK_ROUNDS) {

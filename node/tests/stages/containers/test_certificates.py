@@ -89,7 +89,7 @@ def is_admitted(certificate, version):
             with context.wrap_socket(plain) as stream:
                 stream.sendall(struct.pack(">ihhih", 10, 18, 0, 1, -1))  # ApiVersions
                 return bool(stream.recv(4))
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return False
 
 

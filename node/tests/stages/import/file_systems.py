@@ -74,8 +74,8 @@ def sshfs(source: Path, target: Path) -> Iterator[None]:
     target.mkdir()
     near, far = socket.socketpair()
     with near, far:
-        server = subprocess.Popen(["/usr/lib/openssh/sftp-server"], stdin=far, stdout=far)
-        client = subprocess.Popen(["sshfs", "-f", "-o", "passive", f":{source}", target], stdin=near, stdout=near)
+        server = subprocess.Popen(["/usr/lib/openssh/sftp-server"], stdin=far.fileno(), stdout=far.fileno())
+        client = subprocess.Popen(["sshfs", "-f", "-o", "passive", f":{source}", str(target)], stdin=near.fileno(), stdout=near.fileno())
     try:
         wait_until("the mount", target.is_mount)
         yield
@@ -102,7 +102,7 @@ class Node:
         return subprocess.run([self.seedlog, "import", "--config", self.config, *options], capture_output=True, text=True, timeout=120)
 
     def client(self, line: str, records: str = "") -> str:
-        command = [self.seedlog, *line.split(), "--bootstrap-server", f"127.0.0.1:{self.port}"]
+        command = [str(self.seedlog), *line.split(), "--bootstrap-server", f"127.0.0.1:{self.port}"]
         return subprocess.run(command, input=records, stdout=subprocess.PIPE, text=True, check=True, timeout=120).stdout
 
     def count(self, topic: str) -> int:
@@ -110,7 +110,7 @@ class Node:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        log, command = self.work / "node.log", [self.seedlog, "start", "--config", self.config]
+        log, command = self.work / "node.log", [str(self.seedlog), "start", "--config", str(self.config)]
         with log.open("w") as errors, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors, user=self.user) as process:
             try:
                 assert process.stdout and process.stdout.readline(), "the node did not start"

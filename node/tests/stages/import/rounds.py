@@ -101,7 +101,7 @@ class Site:
     port: int
 
     @classmethod
-    def create(cls, directory: Path) -> "Site":
+    def create(cls, directory: Path) -> Site:
         site = cls(directory, free_port())
         directory.mkdir(parents=True)
         site.properties.write_text(SETTINGS.format(port=site.port, controller=free_port(), data=site.data))

@@ -1,5 +1,10 @@
 //! The ACLs of a source, whose responses the tests make up.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "the tests change what the source answers while the link runs"
+)]
+
 use std::cell::RefCell;
 
 use super::*;

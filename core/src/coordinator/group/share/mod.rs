@@ -235,7 +235,7 @@ impl ShareGroup {
         if self.assignment_epoch < self.epoch && is_due {
             self.assign(step.image);
             // An assignment without partitions must not delay the first real one.
-            self.assigned_at = Some(step.now.instant).filter(|_| !self.jobs.is_initializing());
+            self.assigned_at = (!self.jobs.is_initializing()).then_some(step.now.instant);
             step.assigned(self.epoch, self.len(), ASSIGNOR);
         }
         response.heartbeat_interval_ms = step.setting(&step.settings.share.heartbeat_interval);

@@ -4,7 +4,7 @@ mod stores;
 
 use std::{
     fs::{self, File},
-    io::{BufRead as _, BufReader, Write as _},
+    io::{BufRead as _, BufReader},
     net::TcpListener,
     ops::Range,
     os::unix::fs::MetadataExt as _,

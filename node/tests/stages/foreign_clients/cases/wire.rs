@@ -22,7 +22,9 @@ pub(super) fn newer_api_versions(suite: &mut Suite) -> Verdict {
     let listed = body
         .get(6..)
         .unwrap_or_default()
-        .chunks_exact(6)
+        .as_chunks::<6>()
+        .0
+        .iter()
         .any(|entry| entry[..2] == [0, 18]);
     expect("ApiVersions is listed", &listed, &true)?;
     let sent = connection
