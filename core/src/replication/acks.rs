@@ -22,6 +22,8 @@ pub enum Acks {
     None,
     /// acks=1: the leader has stored the batch as its flush policy requires.
     Leader,
+    /// A coordinator's append. It completes like acks=1, but promises nothing: its responses wait for the high watermark.
+    Coordinator,
     /// acks=-1: the high watermark has passed it.
     All,
 }
@@ -62,7 +64,7 @@ impl ParkedAcks {
     pub fn park(&mut self, acks: Acks, accepted: Accepted, token: AckToken) {
         let queue = match acks {
             Acks::None => return,
-            Acks::Leader => &mut self.leader,
+            Acks::Leader | Acks::Coordinator => &mut self.leader,
             Acks::All => &mut self.all,
         };
         if queue

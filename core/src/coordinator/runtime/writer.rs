@@ -204,7 +204,7 @@ impl<Task> Writer<Task> {
                 caller,
                 replica.slot,
                 batch,
-                Acks::Leader,
+                Acks::Coordinator,
             )
             .map_err(|error| format!("the log rejected an append: {error:?}"))?;
         self.end += Offset::from(count);
