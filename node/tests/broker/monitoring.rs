@@ -175,6 +175,22 @@ fn listener_is_read_only_and_idle_connections_do_not_block_it() {
 }
 
 #[test]
+fn burst_of_scrapes_is_served_beside_unfinished_requests() {
+    let node = Node::start("");
+    let send = |text: &str| {
+        let mut stream = TcpStream::connect(node.http).unwrap();
+        std::io::Write::write_all(&mut stream, text.as_bytes()).unwrap();
+        stream
+    };
+    let pairs = (0..40).map(|_| (send("GET /metrics HTTP/1.1\r\n\r\n"), send("GET /metr")));
+    for (mut scrape, _unfinished) in Vec::from_iter(pairs) {
+        let mut status = [0; 12];
+        scrape.read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+    }
+}
+
+#[test]
 fn describe_log_dirs_reports_the_volume() {
     let mut node = Node::start("");
     let volume = rustix::fs::statvfs(node.dir.path()).unwrap();

@@ -1,11 +1,12 @@
 //! The HTTP listener: read-only, with a bounded number of short-lived connections.
 
 use std::{
+    cell::{Cell, RefCell},
     collections::VecDeque,
     convert::Infallible,
     io,
     net::{self, IpAddr},
-    rc::Rc,
+    rc::{Rc, Weak},
     sync::Arc,
     thread,
     time::Duration,
@@ -23,7 +24,7 @@ use hyper_util::rt::TokioIo;
 use tokio::{
     net::{TcpListener, TcpStream},
     runtime,
-    sync::{Mutex, mpsc, oneshot},
+    sync::{OnceCell, mpsc, oneshot},
     task::{JoinHandle, LocalSet, spawn_local},
     time::{Instant, sleep, sleep_until, timeout},
 };
@@ -39,8 +40,12 @@ use super::{
 };
 use crate::client::ClientSecurity;
 
-/// A further connection replaces the oldest, so idle connections cannot lock health checks out.
+/// A further connection replaces one, so idle connections cannot lock health checks out.
 const CONNECTIONS_MAX: usize = 16;
+/// How long a connection has to send its request before it can be replaced.
+const REQUEST_GRACE: Duration = Duration::from_millis(20);
+/// The same for the response, which may wait for a snapshot.
+const RESPONSE_GRACE: Duration = Duration::from_millis(500);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 const HEADER_BYTES_MAX: usize = 32 * 1024;
 /// An event loop that does not respond for this long is unhealthy.
@@ -66,16 +71,17 @@ pub(super) fn spawn(
         TcpListener::from_std(listener)?
     };
     let (queries, receiver) = mpsc::channel(CONNECTIONS_MAX);
-    let server = Server {
-        gate,
-        queries,
-        meters,
-        security,
-        next_snapshot: Mutex::new(Instant::now()),
-    };
     let thread = thread::Builder::new()
         .name("seedlog-http".to_owned())
         .spawn(move || {
+            let server = Server {
+                gate,
+                queries,
+                meters,
+                security,
+                next_snapshot: RefCell::default(),
+                next_snapshot_at: Cell::new(Instant::now()),
+            };
             LocalSet::new().block_on(&runtime, Rc::new(server).accept(listener));
             runtime.shutdown_background();
         })?;
@@ -88,12 +94,43 @@ struct Server {
     meters: Arc<Meters>,
     /// For lag queries.
     security: ClientSecurity,
-    next_snapshot: Mutex<Instant>,
+    /// All requests of one interval share it.
+    next_snapshot: RefCell<Weak<OnceCell<Option<Snapshot>>>>,
+    next_snapshot_at: Cell<Instant>,
+}
+
+struct Connection {
+    task: JoinHandle<()>,
+    accepted_at: Instant,
+    /// Whether it waits for the node, and not the node for it.
+    is_served: Rc<Cell<bool>>,
+}
+
+/// Waits until one more connection fits, or can replace another.
+async fn make_room(connections: &mut VecDeque<Connection>) {
+    loop {
+        connections.retain(|connection| !connection.task.is_finished());
+        if connections.len() < CONNECTIONS_MAX {
+            return;
+        }
+
+        let (index, grace) = match connections.iter().position(|it| !it.is_served.get()) {
+            Some(idle) => (idle, REQUEST_GRACE),
+            None => (0, RESPONSE_GRACE),
+        };
+        if connections[index].accepted_at.elapsed() < grace {
+            sleep(REQUEST_GRACE).await;
+        } else if let Some(Connection { task, .. }) = connections.remove(index) {
+            task.abort();
+            // Frees its descriptor before the next accept.
+            let _ = task.await;
+        }
+    }
 }
 
 impl Server {
     async fn accept(self: Rc<Self>, listener: TcpListener) {
-        let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
+        let mut connections: VecDeque<Connection> = VecDeque::new();
         loop {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
@@ -103,28 +140,29 @@ impl Server {
                 sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
-            connections.retain(|connection| !connection.is_finished());
-            if connections.len() == CONNECTIONS_MAX
-                && let Some(oldest) = connections.pop_front()
-            {
-                oldest.abort();
-                // Frees its descriptor before the next accept.
-                let _ = oldest.await;
-            }
-            let connection = Rc::clone(&self).serve(stream, peer.ip());
-            connections.push_back(spawn_local(async {
-                let _ = timeout(CONNECTION_TIMEOUT, connection).await;
-            }));
+            make_room(&mut connections).await;
+
+            let is_served = Rc::default();
+            let connection = Rc::clone(&self).serve(stream, peer.ip(), Rc::clone(&is_served));
+            connections.push_back(Connection {
+                task: spawn_local(async {
+                    let _ = timeout(CONNECTION_TIMEOUT, connection).await;
+                }),
+                accepted_at: Instant::now(),
+                is_served,
+            });
         }
     }
 
-    async fn serve(self: Rc<Self>, stream: TcpStream, host: IpAddr) {
+    async fn serve(self: Rc<Self>, stream: TcpStream, host: IpAddr, is_served: Rc<Cell<bool>>) {
         let Some((stream, peer)) = self.gate.accept(stream, host).await else {
             return;
         };
-        let (server, peer) = (&*self, &peer);
+        let (server, peer, is_served) = (&*self, &peer, &*is_served);
         let service = service_fn(|request: Request<Incoming>| async move {
+            is_served.set(true);
             let response = server.respond(peer, &request.into_parts().0).await;
+            is_served.set(false);
             Ok::<_, Infallible>(response.unwrap_or_else(|| {
                 plain(
                     StatusCode::SERVICE_UNAVAILABLE,
@@ -230,11 +268,17 @@ impl Server {
     }
 
     async fn snapshot(&self) -> Option<Snapshot> {
-        let mut next = self.next_snapshot.lock().await;
-        sleep_until(*next).await;
-        *next = Instant::now() + SNAPSHOT_INTERVAL;
-        drop(next);
-        self.query(Query::Snapshot).await
+        let shared = self.next_snapshot.borrow().upgrade().unwrap_or_default();
+        self.next_snapshot.replace(Rc::downgrade(&shared));
+        let take = || async {
+            sleep_until(self.next_snapshot_at.get()).await;
+            self.next_snapshot_at
+                .set(Instant::now() + SNAPSHOT_INTERVAL);
+            // A later request must not get a snapshot that is older than itself.
+            self.next_snapshot.take();
+            self.query(Query::Snapshot).await
+        };
+        shared.get_or_init(take).await.clone()
     }
 
     async fn query<T>(&self, query: fn(oneshot::Sender<T>) -> Query) -> Option<T> {

@@ -58,7 +58,7 @@ pub(crate) enum Query {
 }
 
 /// The node at one moment.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
     pub(crate) store: Option<StoreStatus>,
     pub(crate) links: Vec<LinkStatus>,
