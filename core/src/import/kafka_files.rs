@@ -5,7 +5,7 @@ use super::{
     disk::{Change, Disk, Listing, perform},
 };
 use crate::{
-    log::{EPOCH_FILE, partition_metadata, segment_base},
+    log::{EPOCH_FILE, checkpoint, partition_metadata, segment_base},
     logdir::{
         files::{
             CLEAN_SHUTDOWN, HIGH_WATERMARK, LOG_START, META_PROPERTIES, RECOVERY_POINT,
@@ -137,10 +137,8 @@ impl KafkaFiles {
 
     /// Returns whether they may hold records that [`DATA_DIR`] has not imported. Files that are gone hold none.
     pub fn have_changed(&self, disk: &mut dyn Disk) -> Result<bool, ImportError> {
-        // A removal begins with the identity.
-        let can_start = Listing::read(disk, "")?.has(META_PROPERTIES);
         let imported = Listing::read(disk, DATA_DIR)?;
-        if !can_start || imported.has(&self.marker()) {
+        if imported.has(&self.marker()) {
             return Ok(false);
         }
 
@@ -151,9 +149,26 @@ impl KafkaFiles {
             known.extend(content.lines().flat_map(|it| u32::from_str_radix(it, 16)));
         }
 
+        // A removal begins with the identity, and without checksums its rest cannot be compared.
+        if known.is_empty() && !Listing::read(disk, "")?.has(META_PROPERTIES) {
+            return Ok(false);
+        }
+
         // After a removal, Kafka's image formats the directory again, but creates no partition.
         let is_node = imported.has(META_PROPERTIES);
         Ok(!is_node || self.checksums.iter().any(|it| !known.contains(it)))
+    }
+
+    /// Returns one of their partitions whose directory [`DATA_DIR`] has lost, although its checkpoint names it.
+    pub fn only_copy(&self, disk: &mut dyn Disk) -> Result<Option<String>, ImportError> {
+        let imported = Listing::read(disk, DATA_DIR)?;
+        let expected = checkpoint::parse_offsets(&imported.content(disk, RECOVERY_POINT)?);
+        let expected = expected.unwrap_or_default();
+        let is_lost = |name: &&String| {
+            names::partition(name).is_some_and(|it| expected.contains_key(&it))
+                && !imported.has_directory(name)
+        };
+        Ok(self.names.iter().find(is_lost).cloned())
     }
 
     /// Removes them. After an interruption, Kafka cannot start on the rest, and the removal can be repeated.

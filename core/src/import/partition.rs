@@ -303,6 +303,12 @@ impl Partition {
                 self.report_missing(&what, findings);
             }
         }
+        for offsets in segments::emptied(listing) {
+            if offsets.end > self.known.log_start && offsets.start < self.known.compacted_until {
+                let what = format!("{name}/{} has been emptied", segment_name(offsets.start));
+                self.report_missing(&what, findings);
+            }
+        }
 
         let end = self.end.max(self.known.log_start);
         if end < reached {

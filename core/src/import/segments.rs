@@ -1,5 +1,7 @@
 //! Finds the segments that Kafka would load from a directory, and reads their batches.
 
+use std::ops::Range;
+
 use bytes::{Buf as _, Bytes};
 
 use super::{
@@ -63,6 +65,22 @@ pub(super) fn only_indexed(listing: &Listing) -> impl Iterator<Item = Offset> {
         (suffixes.iter()).any(|suffix| listing.has(&format!("{stem}.log{suffix}")))
     };
     (stems.filter(move |it| !has_segment(it))).filter_map(|it| it.parse().ok())
+}
+
+/// Returns the offsets of each sealed segment that has no bytes, but a time index. One that compaction has emptied has neither.
+pub(super) fn emptied(listing: &Listing) -> Vec<Range<Offset>> {
+    let lengths = SortedMap::from_iter(listing.files());
+    let segments = (listing.files()).filter_map(|(name, len)| Some((segment_base(name)?, len)));
+    let mut segments = Vec::from_iter(segments);
+    segments.sort_unstable();
+
+    let is_indexed = |base: Offset| {
+        let len = lengths.get(format!("{base:020}.timeindex").as_str());
+        len.is_some_and(|len| *len > 0)
+    };
+    let sealed = segments.array_windows();
+    let emptied = sealed.filter(|[(base, len), _]| *len == 0 && is_indexed(*base));
+    Vec::from_iter(emptied.map(|[(base, _), (next, _)]| *base..*next))
 }
 
 /// Returns the segments in order, as they are once an interrupted compaction is completed or undone.

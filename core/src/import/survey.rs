@@ -39,6 +39,7 @@ pub(super) struct Volume<'a> {
     /// The higher of each partition's recovery point and high watermark.
     reached: Offsets,
     cleaned: Offsets,
+    has_recovery_points: bool,
 }
 
 impl<'a> Volume<'a> {
@@ -47,10 +48,14 @@ impl<'a> Volume<'a> {
         root: &'a Listing,
         metadata: &'a Metadata,
     ) -> Result<Self, ImportError> {
-        // Kafka too takes an unreadable checkpoint as empty.
+        // Kafka creates the file empty when it starts, and replaces it whole.
+        let mut has_recovery_points = root.has(files::RECOVERY_POINT);
         let mut offsets = |name| {
             let content = root.content(disk, name)?;
-            Ok::<_, ImportError>(checkpoint::parse_offsets(&content).unwrap_or_default())
+            let offsets = checkpoint::parse_offsets(&content);
+            has_recovery_points &=
+                name != files::RECOVERY_POINT || content.is_empty() || offsets.is_ok();
+            Ok::<_, ImportError>(offsets.unwrap_or_default())
         };
         let mut reached = offsets(files::RECOVERY_POINT)?;
         for (name, high_watermark) in offsets(files::HIGH_WATERMARK)? {
@@ -63,6 +68,7 @@ impl<'a> Volume<'a> {
             starts: offsets(files::LOG_START)?,
             reached,
             cleaned: offsets(CLEANER_CHECKPOINT)?,
+            has_recovery_points,
         })
     }
 
@@ -112,6 +118,13 @@ impl<'a> Volume<'a> {
         // Kafka creates directories in the order of the metadata, so records in one show that it had created all up to that one.
         let used = partitions.iter().filter(|it| it.bytes() > 0);
         let created_until_ms = used.map(|it| it.known().created_ms).max();
+        if created_until_ms.is_some() && !self.has_recovery_points {
+            let what = format!(
+                "{} is missing or corrupt, so nothing shows that the logs are whole",
+                files::RECOVERY_POINT
+            );
+            findings.differ(MissingRecords, &what);
+        }
         for (what, created_ms) in uncreated {
             if created_ms > created_until_ms {
                 findings.note(format!(

@@ -239,6 +239,32 @@ fn partial_log_stops_the_import_until_its_loss_is_allowed() {
 }
 
 #[test]
+fn emptied_segment_of_a_compacted_log_stops_the_import() {
+    let volume = Volume::new();
+    volume.edit("table-0", 0, Vec::clear);
+    volume.refuses(&["table-0/00000000000000000000.log has been emptied"]);
+    volume.import("--allow missing-records");
+}
+
+#[test]
+fn volume_without_its_recovery_points_stops_the_import() {
+    let volume = Volume::new();
+    let checkpoint = volume.path("recovery-point-offset-checkpoint");
+    fs::write(&checkpoint, "0\n9\norders 0").unwrap();
+    volume.refuses(&["is missing or corrupt"]);
+    fs::remove_file(checkpoint).unwrap();
+    volume.refuses(&["is missing or corrupt"]);
+    assert_eq!(
+        volume
+            .import("--allow missing-records")
+            .1
+            .offsets("orders")
+            .len(),
+        25
+    );
+}
+
+#[test]
 fn node_that_imports_by_its_setting_names_the_setting_for_a_partial_volume() {
     let volume = Volume::new();
     volume.site.configure("seedlog.import.kafka=true\n");

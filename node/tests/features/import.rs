@@ -178,6 +178,20 @@ fn kafkas_leftovers_stop_no_start_and_are_reported() {
 }
 
 #[test]
+fn removal_spares_a_partition_that_only_kafka_has() {
+    let dir = temp_dir();
+    let site = kafka_site(dir.path());
+    assert!(import(&site, &[]).0);
+    let before = kafka_files(&site.log_dir());
+
+    fs::remove_dir_all(site.log_dir().join("seedlog.imported/orders-0")).unwrap();
+    let (is_ok, error) = import(&site, &["--remove-kafka"]);
+    assert!(!is_ok && error.contains("may be the only copy"), "{error}");
+    assert_eq!(kafka_files(&site.log_dir()), before);
+    assert!(import(&site, &["--remove-kafka", "--accept-data-loss"]).0);
+}
+
+#[test]
 fn mistakes_cost_none_of_kafkas_files() {
     let dir = temp_dir();
     let site = kafka_site(dir.path());

@@ -378,6 +378,15 @@ impl<'a> Site<'a> {
             false => self.unchanged_files()?,
         };
 
+        let only_copy = files.only_copy(&mut self.directory);
+        if let Some(name) = only_copy.map_err(|it| self.explain(&it))?
+            && !args.accept_data_loss
+        {
+            return Err(self.failure(format!(
+                "{DATA_DIR}/{name} is missing, so Kafka's {name} may be the only copy. To delete it too, add --accept-data-loss"
+            )));
+        }
+
         // The first removal ends the way back, so the others must not fail.
         let writable = (files.names().iter().map(String::as_str).chain([""]))
             .try_for_each(|name| self.directory.check_writable(name));
