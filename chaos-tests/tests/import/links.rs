@@ -91,6 +91,8 @@ fn settled(mut disk: Disk) -> Disk {
 fn start(disk: &Disk, release: &Release) -> Cluster {
     let mut scenario = Scenario::new("import", "links");
     for (name, value) in [
+        // The fixture has ACLs.
+        ("authorizer.class.name", ""),
         ("log.retention.bytes", "1"),
         ("log.retention.check.interval.ms", "200"),
         ("log.cleaner.backoff.ms", "200"),

@@ -13,7 +13,7 @@ use crate::{
         names::METADATA_LOG,
     },
     replica_manager::random_id,
-    storage::{Completion, DirEntry, EntryKind, FilePath, LogDirId},
+    storage::{Completion, DirEntry, EntryKind, FaultKind, FilePath, LogDirId},
 };
 
 /// A step of startup, and the state with which startup continues.
@@ -215,9 +215,14 @@ fn needs_replay(found: &Found, node_id: NodeId) -> bool {
 }
 
 fn replay_failed(error: &StartError) -> String {
+    let remedy = match error {
+        StartError::Fault { fault, .. } if fault.kind == FaultKind::NoSpace => {
+            "free space, with room for a copy of that segment if it may have a hard link"
+        }
+        _ => "fix the cause or move a failed partition's directory away",
+    };
     format!(
-        "the journal cannot be replayed: {error}; it holds acknowledged records, so keep it, fix the cause or move a failed \
-         partition's directory away, and restart"
+        "the journal cannot be replayed: {error}; it holds acknowledged records, so keep it, {remedy}, and restart"
     )
 }
 

@@ -11,7 +11,7 @@
 //!    file whose directory was never synced.
 //! 4. Every operation completes exactly once, with its result or a [`StorageFault`]. It may take any time.
 //! 5. After a failed `Sync` it is unknown which bytes are durable, so the core takes that log directory offline.
-//! 6. No operation changes what a hard link outside the log directory shows. The driver copies such a file first.
+//! 6. No operation changes what a hard link from before the start shows. The driver copies such a file first.
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 

@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, File},
+    io,
     os::unix::fs::MetadataExt as _,
     path::Path,
 };
@@ -41,21 +42,25 @@ impl FileSystem {
 
 /// Links a temporary file in a locked log directory, and looks at its count.
 #[must_use]
-pub fn test_link_counts(dir: &Path) -> LinkCounts {
+pub fn probe_link_counts(dir: &Path) -> LinkCounts {
     let names @ [first, second] = &[".link-test", ".link-test.link"].map(|name| dir.join(name));
     let remove = || names.iter().for_each(|name| drop(fs::remove_file(name)));
     let count = |path| fs::metadata(path).map_or(0, |it| it.nlink());
 
     remove();
     let is_created = private::create_file(first).is_ok();
-    let is_linked = is_created && fs::hard_link(first, second).is_ok();
+    let linked = is_created.then(|| fs::hard_link(first, second).map_err(|error| error.kind()));
+    let is_linked = linked == Some(Ok(()));
     let counts = LinkCounts::observed(1, is_linked.then(|| [first, second].map(count)));
     remove();
 
     // A full disk must not keep the node from starting for lack of room for copies.
-    let is_local = || File::open(dir).is_ok_and(|it| FileSystem::of(&it) == FileSystem::Local);
-    match counts {
-        LinkCounts::Untested if is_local() => LinkCounts::Exact,
-        counts => counts,
+    let is_refused = matches!(linked, Some(Err(kind)) if kind != io::ErrorKind::StorageFull);
+    let kind = File::open(dir).map_or(FileSystem::Other, |it| FileSystem::of(&it));
+    match (counts, kind) {
+        (LinkCounts::Untested, FileSystem::Local) => LinkCounts::Exact,
+        // The file system below may have links all the same.
+        (LinkCounts::Untested, FileSystem::Stacked) if is_refused => LinkCounts::Wrong,
+        (counts, _) => counts,
     }
 }

@@ -132,7 +132,7 @@ impl Files {
             syncs: Vec::new(),
         };
         let buffers = Buffers::default();
-        let link_counts = dirs.iter().map(|dir| file_system::test_link_counts(dir));
+        let link_counts = dirs.iter().map(|dir| file_system::probe_link_counts(dir));
         let link_counts = link_counts.max().unwrap_or_default();
         let workers = Workers::new(dirs.to_vec(), link_counts, buffers.clone(), done.clone());
         workers.prestart();

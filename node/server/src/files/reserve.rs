@@ -34,7 +34,7 @@ impl Space {
         (self.size / 100).clamp(RESERVE_MIN, RESERVE_MAX)
     }
 
-    fn above_reserve(self) -> u64 {
+    pub(super) fn above_reserve(self) -> u64 {
         self.free.saturating_sub(self.reserve())
     }
 }

@@ -31,7 +31,8 @@ const RUNNING_MAX: usize = 2;
 pub(super) struct Unsharing {
     /// The ids that wait for one copy, by the first of them.
     waiters: SortedMap<FileId, Vec<FileId>>,
-    queue: VecDeque<FileId>,
+    /// With whether the copy must stay out of the disk's reserve, as the write that caused it must.
+    queue: VecDeque<(FileId, bool)>,
     /// With the temporary path of each copy.
     running: Vec<(FileId, PathBuf)>,
 }
@@ -109,6 +110,7 @@ impl Files {
         }
 
         let is_urgent = op.id.owner == Owner::METADATA;
+        let leaves_reserve = matches!(&op.op, FileOp::Write { data, .. } if data.leaves_reserve);
         self.waiting_write_bytes += written(&op.op);
         let order = &mut self.table.entry(file).expect("it has a handle").order;
         order.wait_first(op);
@@ -117,8 +119,8 @@ impl Files {
         waiters.or_default().push(file);
         match first {
             Some(_) => {}
-            None if is_urgent => self.unsharing.queue.push_front(file),
-            None => self.unsharing.queue.push_back(file),
+            None if is_urgent => self.unsharing.queue.push_front((file, leaves_reserve)),
+            None => self.unsharing.queue.push_back((file, leaves_reserve)),
         }
         self.start_copies(RUNNING_MAX + usize::from(is_urgent), completed);
         None
@@ -144,7 +146,7 @@ impl Files {
 
     fn start_copies(&mut self, running_max: usize, completed: &mut Vec<Completion>) {
         while self.unsharing.running.len() < running_max
-            && let Some(&file) = self.unsharing.queue.front()
+            && let Some(&(file, leaves_reserve)) = self.unsharing.queue.front()
         {
             // Recovery removes a segment's leftover by its suffix. Any other is replaced by the next attempt.
             let mut temporary = self.os_path(file).map_or_else(
@@ -158,7 +160,7 @@ impl Files {
             }
 
             self.unsharing.queue.pop_front();
-            match self.prepare_copy(file, &temporary) {
+            match self.prepare_copy(file, &temporary, leaves_reserve) {
                 Ok(replacement) => {
                     self.unsharing.running.push((file, temporary));
                     self.workers.submit([Job::Unshare(Box::new(replacement))]);
@@ -172,13 +174,23 @@ impl Files {
         self.table.locate(self.table.path(file)?).ok()
     }
 
-    fn prepare_copy(&mut self, file: FileId, temporary: &Path) -> io::Result<Replacement> {
+    fn prepare_copy(
+        &mut self,
+        file: FileId,
+        temporary: &Path,
+        leaves_reserve: bool,
+    ) -> io::Result<Replacement> {
         let source = self.table.handle(file)?;
         let (dir, len) = (parent(temporary), source.metadata()?.len());
         // A producer's retries must not fill the disk again and again.
-        if Space::of(dir).is_some_and(|space| space.free < len) {
+        let room = |space: Space| match leaves_reserve {
+            true => space.above_reserve(),
+            false => space.free,
+        };
+        if (self.reserve.look)(dir).is_some_and(|space| room(space) < len) {
             return Err(Errno::NOSPC.into());
         }
+        self.reserve.force_recheck();
 
         Ok(Replacement {
             file,

@@ -69,13 +69,13 @@ def mounted(target: Path, *arguments: str | Path) -> Iterator[None]:
 
 
 @contextmanager
-def sshfs(source: Path, target: Path) -> Iterator[None]:
+def sshfs(source: Path, target: Path, options: str = "passive") -> Iterator[None]:
     """The client talks to a local SFTP server over a socket pair."""
     target.mkdir()
     near, far = socket.socketpair()
     with near, far:
         server = subprocess.Popen(["/usr/lib/openssh/sftp-server"], stdin=far.fileno(), stdout=far.fileno())
-        client = subprocess.Popen(["sshfs", "-f", "-o", "passive", f":{source}", str(target)], stdin=near.fileno(), stdout=near.fileno())
+        client = subprocess.Popen(["sshfs", "-f", "-o", options, f":{source}", str(target)], stdin=near.fileno(), stdout=near.fileno())
     try:
         wait_until("the mount", target.is_mount)
         yield
@@ -160,7 +160,7 @@ def import_moved_to_sshfs(seedlog: Path, work: Path) -> None:
     assert_unchanged(work / "kafka", before)
 
 
-def backup_behind_sshfs(seedlog: Path, work: Path) -> None:
+def backup_behind_sshfs(seedlog: Path, work: Path, options: str = "passive") -> None:
     unpack(work / "kafka")
     node = Node(seedlog, work, work / "kafka")
     assert node.import_().returncode == 0
@@ -169,9 +169,13 @@ def backup_behind_sshfs(seedlog: Path, work: Path) -> None:
     run("cp", "-a", work / "kafka" / IMPORTED, work / "disk")
     run("cp", "-al", work / "disk", work / "backup")
     before = hashes(work / "backup")
-    with sshfs(work / "disk", work / "mount"):
+    with sshfs(work / "disk", work / "mount", options):
         Node(seedlog, work, work / "mount").drop_large(work / "disk")
     assert_unchanged(work / "backup", before)
+
+
+def backup_behind_sshfs_without_links(seedlog: Path, work: Path) -> None:
+    backup_behind_sshfs(seedlog, work, "passive,disable_hardlink")
 
 
 def overlay(work: Path) -> list[str]:
@@ -218,10 +222,11 @@ def import_by_root_into_roots_directory(seedlog: Path, work: Path) -> None:
     node.drop_large(work / "disk" / IMPORTED)
 
 
-CASES = [
+CASES: list[Callable[[Path, Path], None]] = [
     import_on_sshfs,
     import_moved_to_sshfs,
     backup_behind_sshfs,
+    backup_behind_sshfs_without_links,
     import_in_an_image_layer,
     topic_in_an_image_layer,
     dry_run_on_a_read_only_mount_beside_kafka,
