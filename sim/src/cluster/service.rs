@@ -102,7 +102,7 @@ fn use_cluster(cluster: &mut Cluster, late: &[usize]) -> Step {
         .map(|target| due_prefix(cluster, target.place))
         .collect();
     eventually(cluster, isrs, 0, short_isr)?;
-    confirm_store(cluster)?;
+    confirm_store(cluster);
     let shrinks = "the disks and the store shrink to the retention";
     eventually(cluster, shrinks, delay_ms, |cluster| {
         let left = |prefix| on_disk(cluster, prefix).or_else(|| in_store(cluster, prefix));
@@ -244,14 +244,18 @@ fn lower_retention(cluster: &mut Cluster) -> Result<u64, Unmet> {
 }
 
 /// A broker that has started on a full store may belong to a copy. The operator knows better, and does what the status asks for.
-fn confirm_store(cluster: &mut Cluster) -> Step {
+pub(crate) fn confirm_store(cluster: &mut Cluster) {
     let machines = (cluster.hosts.iter()).filter_map(|host| host.machine.as_ref());
     let mut conditions = machines.flat_map(|node| node.conditions());
     if !cluster.stores.right.is_full || !conditions.any(|it| it.kind.name() == "store_not_owned") {
-        return Ok(());
+        return;
     }
     let operator = Vec::from_iter(cluster.audit(Audit::Takeover, 0, true));
-    await_clients(cluster, &operator)
+    if let Err(unmet) = await_clients(cluster, &operator)
+        && !has_failed(cluster)
+    {
+        cluster.fail(NAME, unmet.guarantee, unmet.seen);
+    }
 }
 
 fn pause_follower(cluster: &mut Cluster) {

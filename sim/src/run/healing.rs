@@ -3,7 +3,7 @@
 use super::failed;
 use crate::{
     checker::{Phase, check_converged, remote_log},
-    cluster::Cluster,
+    cluster::{Cluster, service},
     plan::Audit,
     scenario::Scenario,
 };
@@ -129,6 +129,10 @@ fn await_sweep(cluster: &mut Cluster) {
     }
     let first = |it: &Cluster| orphans.iter().find(|key| it.has_object(key));
     wait(cluster, |it| first(it).is_none(), first);
+    if first(cluster).is_some() {
+        service::confirm_store(cluster);
+        wait(cluster, |it| first(it).is_none(), first);
+    }
     if let Some(key) = first(cluster).filter(|_| !failed(cluster)) {
         cluster.fail(
             remote_log::NAME,
