@@ -69,14 +69,15 @@ fn assert_replays(directory: &Path, report: &str, status: i32) {
 
 /// Compiles a test file against the library that was built last, and runs it.
 fn run_test(directory: &Path, source: &str, status: i32) -> String {
-    let deps = Path::new(CHAOS).with_file_name("deps");
-    let libraries = fs::read_dir(&deps)
-        .unwrap()
-        .map(Result::unwrap)
-        .filter(|file| {
-            let name = file.file_name().into_string().unwrap();
-            name.starts_with("libseedlog_chaos_tests-") && name.ends_with(".rlib")
-        });
+    // Cargo gives each build of a package a directory of its own.
+    let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().map(Result::unwrap);
+    let builds =
+        entries(&Path::new(CHAOS).with_file_name("build")).flat_map(|it| entries(&it.path()));
+    let outputs = Vec::from_iter(builds.map(|it| it.path().join("out")));
+    let libraries = outputs.iter().flat_map(|it| entries(it)).filter(|file| {
+        let name = file.file_name().into_string().unwrap();
+        name.starts_with("libseedlog_chaos_tests-") && name.ends_with(".rlib")
+    });
     let library = libraries
         .max_by_key(|file| file.metadata().unwrap().modified().unwrap())
         .unwrap();
@@ -90,7 +91,11 @@ fn run_test(directory: &Path, source: &str, status: i32) -> String {
                 "-Cstrip=debuginfo",
                 "emitted.rs",
             ])
-            .arg(format!("-Ldependency={}", deps.display()))
+            .args(
+                outputs
+                    .iter()
+                    .map(|it| format!("-Ldependency={}", it.display())),
+            )
             .arg(format!(
                 "--extern=seedlog_chaos_tests={}",
                 library.path().display()

@@ -16,9 +16,9 @@ fn built_binary() -> PathBuf {
     if let Some(path) = env::var_os("CARGO_BIN_EXE_seedlog") {
         return path.into();
     }
-    // Started without Cargo, from `target/PROFILE/deps`.
+    // Started without Cargo, from `target/PROFILE/build/PACKAGE/HASH/out`.
     let test = env::current_exe().expect("the test has a path");
-    ancestor(&test, 2).join("seedlog")
+    ancestor(&test, 5).join("seedlog")
 }
 
 /// Cargo's target directory.
