@@ -148,7 +148,12 @@ fn config(
             value: record.value.clone(),
         });
     }
-    let broker = record.resource_name.parse().ok().map(NodeId);
+
+    // Any other name is that of the cluster's own entries, which are no settings.
+    let broker = match record.resource_name.as_str() {
+        "" => None,
+        id => Some(NodeId(id.parse().ok()?)),
+    };
     Some(MetadataChange::BrokerConfig {
         broker,
         is_ignored: record.value.is_some()

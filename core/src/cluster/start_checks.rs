@@ -23,12 +23,23 @@ impl Cluster {
 
     /// The image must be current, since the ACLs of an earlier one may have been deleted.
     pub(super) fn check_authorizer(&self) -> Result<(), String> {
-        if !self.has_unenforced_acls() {
+        // With an authorizer, a cluster without ACLs admits only its super users.
+        let is_unset = self
+            .fixed
+            .text_of(broker_keys::AUTHORIZER_CLASS_NAME)
+            .is_none();
+        let super_users = self.fixed.text_of(broker_keys::SUPER_USERS);
+        let restriction = if self.has_unenforced_acls() {
+            "the cluster has ACLs"
+        } else if is_unset && super_users.is_some_and(|it| !it.trim().is_empty()) {
+            "super.users is set"
+        } else {
             return Ok(());
-        }
-        Err("the cluster has ACLs, but without authorizer.class.name this node would let anyone do anything; set it to \
-             org.apache.kafka.metadata.authorizer.StandardAuthorizer, or to the empty string to ignore the ACLs"
-            .to_owned())
+        };
+        Err(format!(
+            "{restriction}, but without authorizer.class.name this node would let anyone do anything; set it to \
+             org.apache.kafka.metadata.authorizer.StandardAuthorizer, or to the empty string to allow that"
+        ))
     }
 
     /// The metadata is current for the first time since the start. That makes a controller-only node ready.

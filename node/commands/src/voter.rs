@@ -2,11 +2,12 @@
 
 use clap::Subcommand;
 use seedlog_core::{
-    client::{Address, QuorumStatus},
+    client::{Address, QuorumReplica, QuorumStatus},
     ids::Uuid,
     protocol::messages::{
         AddRaftVoterRequestData, RemoveRaftVoterRequestData, add_raft_voter_request::Listener,
     },
+    time::Timestamp,
 };
 use serde_json::Value;
 
@@ -65,7 +66,26 @@ async fn quorum(bootstrap: &Bootstrap) -> Result<QuorumStatus, CommandError> {
     cluster::quorum(&mut bootstrap.session()?, bootstrap.effective_timeout_ms()).await
 }
 
+/// How long ago a running voter has fetched at most. An idle one does so twice a second.
+const FETCH_AGE_MS_MAX: i64 = 1_000;
+
 impl Voter {
+    /// Returns whether the node's current disk votes. A replaced disk stays in the voter set, but fetches no more.
+    async fn is_voting(&self) -> Result<bool, CommandError> {
+        let quorum = quorum(&self.bootstrap).await?;
+        let fetched_ms = |replica: &QuorumReplica| replica.last_fetch.map(Timestamp::as_millis);
+        let latest_ms = quorum.voters.iter().filter_map(fetched_ms).max();
+        let is_current = |voter: &QuorumReplica| {
+            let times = fetched_ms(voter).zip(latest_ms);
+            times.is_some_and(|(own, latest)| latest - own <= FETCH_AGE_MS_MAX)
+        };
+
+        let is_own = |replica: &&QuorumReplica| replica.id.0 == self.id;
+        Ok(self.directory_id.is_none()
+            && !quorum.observers.iter().any(|it| is_own(&it))
+            && quorum.voters.iter().filter(is_own).any(is_current))
+    }
+
     /// An observer that has had two disks is listed twice; the one that fetched last is current.
     async fn directory(&self, is_voter: bool) -> Result<Uuid, CommandError> {
         if let Some(directory) = self.directory_id {
@@ -89,6 +109,14 @@ pub async fn run(command: &VoterCommand) -> Result<(), CommandError> {
     match command {
         VoterCommand::List(listing) => list(listing).await,
         VoterCommand::Add { listeners, voter } => {
+            // A controller may have added itself.
+            if voter.is_voting().await? {
+                return Ok(print(format_args!(
+                    "Node {} is already a voter.",
+                    voter.id
+                ))?);
+            }
+
             // The controller's explanation of a timeout must arrive before the command's own.
             let timeout_ms =
                 i32::try_from(voter.bootstrap.effective_timeout_ms() / 2).unwrap_or(i32::MAX);

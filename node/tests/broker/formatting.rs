@@ -221,7 +221,7 @@ fn a_variable_with_another_id_stops_the_start() {
     for (id, message) in [
         ("first", ""),
         ("second", "belongs to cluster first,"),
-        ("not=valid", "cluster id has no effect"),
+        ("not\tvalid", "cluster id has no effect"),
     ] {
         let mut node = launch(id);
         assert_eq!(node.ready(Duration::from_secs(60)), id != "second");

@@ -223,6 +223,16 @@ fn stored_acls_need_an_authorizer_or_an_empty_setting() {
 }
 
 #[test]
+fn super_users_need_an_authorizer_or_an_empty_setting() {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), "super.users=User:admin");
+    ok(&format_line(&site));
+    assert_rejected(&site, "super.users is set");
+    site.configure("authorizer.class.name=");
+    assert!(site.start().stop().success());
+}
+
+#[test]
 fn a_mistyped_directory_of_an_import_is_no_new_cluster() {
     let dir = temp_dir();
     let site = Site::standalone(dir.path(), "seedlog.import.kafka=true");

@@ -8,7 +8,7 @@ use seedlog_test_support::{
     node::{Node, Separate},
     paths::temp_dir,
     status::Status,
-    tiering::shell,
+    tiering::{LATEST_TIERED, Store, offset, restore, shell},
     trio::metadata_of,
 };
 
@@ -108,6 +108,51 @@ fn three_controllers_with_one_broker_create_topics() {
 }
 
 #[test]
+fn third_broker_keeps_the_operators_min_isr() {
+    let dir = temp_dir();
+    let mut cluster = Separate::new(dir.path(), 1, "");
+    Node::start_together(&mut cluster.controllers);
+    cluster.brokers[0].start();
+    run(&cluster.brokers[0], "config set min.insync.replicas=1");
+
+    Node::start_together(&mut cluster.brokers[1..]);
+    assert_eq!(new_topic(&cluster.brokers[0], "orders"), (3, 1));
+    let log = cluster.brokers[0].site.read_log();
+    assert!(!log.contains("has no effect in this release"), "{log}");
+}
+
+#[test]
+fn restored_cluster_gets_its_voters_and_three_replicas() {
+    let dir = temp_dir();
+    let store = Store::directory(&dir.path().join("store"));
+    let [mut old, mut new] = ["old", "new"].map(|name| {
+        let mut nodes = with_bootstrap_servers(&dir.path().join(name), "");
+        nodes.iter_mut().for_each(|it| store.attach(&mut it.site));
+        nodes
+    });
+    Node::start_together(&mut old);
+    run(
+        &old[0],
+        "topic create kept --config remote.storage.enable=true --config segment.ms=100",
+    );
+    wait_until("a backup of the topic", || {
+        let produce = "echo record | seedlog produce kept";
+        shell(&old[0].site, old[0].site.address(), produce).unwrap();
+        offset(
+            &old.each_ref().map(|it| it.site.address()),
+            "kept",
+            LATEST_TIERED,
+        ) >= 0
+    });
+
+    restore(&new[0].site, &["kept-0"]);
+    Node::start_together(&mut new);
+    Status::await_passed(new[0].site.address(), &[]);
+    assert_eq!(voters(&new[0]), 3);
+    assert_eq!(new_topic(&new[0], "orders"), (3, 2));
+}
+
+#[test]
 fn higher_min_isr_in_all_files_applies() {
     let dir = temp_dir();
     let mut nodes = Node::voters(dir.path(), 3, "default.replication.factor=1");
@@ -127,6 +172,11 @@ fn listed_controllers_of_a_new_cluster_vote_until_they_are_removed() {
     Status::await_passed(nodes[0].site.address(), &[]);
     assert_eq!(voters(&nodes[0]), 3);
     assert_eq!(new_topic(&nodes[0], "orders"), (3, 2));
+    wait_until("`voter add` to accept a voter", || {
+        let add = "seedlog voter add 1 --listener CONTROLLER://localhost:1";
+        shell(&nodes[0].site, nodes[0].site.address(), add)
+            .is_ok_and(|it| it.contains("already a voter"))
+    });
 
     run(&nodes[0], "voter remove 2");
     restart(&mut nodes, "");

@@ -4,6 +4,7 @@ use super::{
     ApiError, ConfigTarget, Decision, DecisionContext, EXCESSIVELY_LARGE, RECORDS_PER_REQUEST_MAX,
     min_isr::{MIN_INSYNC_REPLICAS, clear_outdated_elr},
     mirrors,
+    replication_defaults::keep_min_isr,
     security_configs::SecuredListeners,
     topic_name::invalid_topic_name,
 };
@@ -70,6 +71,7 @@ pub fn alter_configs(
     // First, so that no leader commits under the new value while the ELR is still listed.
     let cleared = clear_outdated_elr(image, &records);
     records.splice(..0, cleared);
+    records.extend(keep_min_isr(image, &records));
     let reply = IncrementalAlterConfigsResponseData {
         responses,
         ..IncrementalAlterConfigsResponseData::default()

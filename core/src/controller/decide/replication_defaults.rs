@@ -9,7 +9,7 @@ use crate::{
     controller::{
         image::{
             MetadataImage, ResourceKind, TopicImage,
-            formation::{self, AWAITS_BROKERS, REPLICATION_FACTOR},
+            formation::{self, AWAITS_BROKERS, KEEPS_MIN_ISR, REPLICATION_FACTOR},
             published::highest_min_isr,
         },
         records::{ConfigV1, Record},
@@ -32,6 +32,7 @@ pub(crate) fn redundant_defaults(image: &MetadataImage, files: &[&OverrideMap]) 
 
     // With two replicas, a min ISR of 2 would stop writes during every restart.
     if told(MIN_INSYNC_REPLICAS).is_none()
+        && !image.keeps_min_isr()
         && factor >= REDUNDANT_FACTOR
         && highest_min_isr(image) < REDUNDANT_MIN_ISR
     {
@@ -65,6 +66,13 @@ pub(crate) fn follow_brokers(image: &MetadataImage, fixed: &StaticConfig) -> Vec
         }
     }
     records
+}
+
+/// Returns the record that protects a cluster-wide min ISR among an operator's `changes` from the cluster's later choice.
+pub(super) fn keep_min_isr(image: &MetadataImage, changes: &[Record]) -> Option<Record> {
+    let sets_min_isr = |record: &Record| matches!(record, Record::Config(it) if it.resource_name.is_empty() && it.name == MIN_INSYNC_REPLICAS);
+    (image.awaits_brokers() && changes.iter().any(sets_min_isr))
+        .then(|| formation::record(KEEPS_MIN_ISR, Some(true.to_string())))
 }
 
 fn is_replicated_by_user(topic: &TopicImage) -> bool {

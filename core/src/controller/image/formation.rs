@@ -14,6 +14,8 @@ const RESOURCE: &str = "formation";
 pub(crate) const REPLICATION_FACTOR: &str = broker_keys::DEFAULT_REPLICATION_FACTOR.name();
 /// Present until the cluster has chosen its default replication.
 pub(crate) const AWAITS_BROKERS: &str = "awaits.brokers";
+/// Present if an operator has set the cluster-wide min ISR before that choice.
+pub(crate) const KEEPS_MIN_ISR: &str = "keeps.min.isr";
 /// The size up to which the voter set grows by itself; present until it has that size, or a voter is removed.
 pub(crate) const AWAITS_VOTERS: &str = "awaits.voters";
 
@@ -39,6 +41,11 @@ impl MetadataImage {
     /// See [`AWAITS_BROKERS`].
     pub(crate) fn awaits_brokers(&self) -> bool {
         self.formation().contains_key(AWAITS_BROKERS)
+    }
+
+    /// See [`KEEPS_MIN_ISR`].
+    pub(crate) fn keeps_min_isr(&self) -> bool {
+        self.formation().contains_key(KEEPS_MIN_ISR)
     }
 
     /// See [`AWAITS_VOTERS`].

@@ -11,10 +11,11 @@ use crate::{
     config::StaticConfig,
     controller::{
         Capability,
-        decide::{OFFSETS_TOPIC, invalid_topic_name},
+        decide::{OFFSETS_TOPIC, invalid_topic_name, replication_defaults::REDUNDANT_BROKERS},
         image::{
             FORCED_EPOCH_SKIP, LOST_DIRECTORY, MetadataImage, NO_LEADER, PRODUCER_ID_SKIP,
             ResourceKind,
+            formation::{self, AWAITS_VOTERS, REPLICATION_FACTOR},
         },
         records::{
             BalancingV1, BrokerDefaultsV1, ClusterIdV1, ConfigV1, PartitionV1, ProducerIdsV1,
@@ -105,7 +106,10 @@ impl RemoteBackup {
         };
         let peers = self.peers(config, brokers);
         let mut image = self.new_image(&meta, &peers)?;
-        for record in first_records(&image, config, &meta, seed, now) {
+        for record in first_records(&image, config, &meta, seed, now)
+            .into_iter()
+            .chain(formation_records(config, peers.len() + 1))
+        {
             replay(&mut image, &record)?;
         }
         let mut report = self.keep_retention(&mut image, config)?;
@@ -325,6 +329,17 @@ fn first_records(
         records.push(ScramCredentialV1::new(user, scram.code(), credential).into());
     }
     records
+}
+
+/// A restored cluster is a new one, and gets the voters and the replicas of one. The backup has the old cluster's min ISR.
+fn formation_records(config: &BrokerConfig, brokers: usize) -> Vec<Record> {
+    let listed = config.listed_controllers();
+    let entries = [
+        (config.voters.len().max(1) < listed).then_some((AWAITS_VOTERS, listed)),
+        (brokers >= REDUNDANT_BROKERS).then_some((REPLICATION_FACTOR, REDUNDANT_BROKERS)),
+    ];
+    let entries = entries.into_iter().flatten();
+    Vec::from_iter(entries.map(|(name, value)| formation::record(name, Some(value.to_string()))))
 }
 
 /// Returns the files of a coordinator's topic. Each record has the key that selects its partition, its own key and its value.

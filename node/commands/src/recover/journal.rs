@@ -14,7 +14,7 @@ use seedlog_core::{
         Completion, FileId, FileOp, FilePath, LinkCounts, LogDirId, OpResult, Owner, StorageQueue,
     },
 };
-use seedlog_server::files::{fault, file_system::test_link_counts};
+use seedlog_server::files::{fault, file_system::probe_link_counts};
 
 use super::{failure, replace_with_prefix, scan};
 use crate::output::print_note;
@@ -23,7 +23,7 @@ use crate::output::print_note;
 pub(super) fn replay(root: &Path) -> io::Result<()> {
     let (mut storage, mut files) = (StorageQueue::default(), BTreeMap::<_, PathBuf>::new());
     let mut replay = JournalReplay::start(&mut storage, Owner(1), FilePath::root(LogDirId(0)));
-    let (counts, mut own) = (test_link_counts(root), BTreeSet::new());
+    let (counts, mut own) = (probe_link_counts(root), BTreeSet::new());
     while let Some(op) = storage.pop() {
         let unshared = match op.op {
             FileOp::Write { file, .. } if own.insert(file) => unshare(root, &files[&file], counts),
