@@ -147,7 +147,7 @@ def import_on_sshfs(seedlog: Path, work: Path) -> None:
         report = node.import_().stdout
         node.drop_large(work / "disk" / IMPORTED)
     assert_unchanged(work / "disk", before)
-    assert "of which 0 B are shared" in report, report
+    assert "of which 0 bytes are shared" in report, report
 
 
 def import_moved_to_sshfs(seedlog: Path, work: Path) -> None:
@@ -188,7 +188,7 @@ def import_in_an_image_layer(seedlog: Path, work: Path) -> None:
     unpack(work / "lower")
     with mounted(work / "mount", *overlay(work)):
         report = Node(seedlog, work, work / "mount").import_().stdout
-        assert "of which 0 B are shared" in report, report
+        assert "of which 0 bytes are shared" in report, report
     assert not (work / "upper" / FIRST_SEGMENT).exists(), "a link has copied Kafka's segment"
 
 
