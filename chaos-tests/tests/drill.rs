@@ -172,7 +172,7 @@ fn b270_election_without_a_handover_is_found() {
 
 #[test]
 fn b271_shutdown_without_a_catch_up_is_found() {
-    look_in_profile("planned-changes", Planted::B271);
+    look_in_profile("planned-stops", Planted::B271);
 }
 
 fn look_in_profile(name: &str, bug: Planted) {

@@ -151,3 +151,26 @@ pub(super) fn planned_changes(scenario: Scenario, stream: &mut Stream) -> Scenar
     }
     scenario
 }
+
+/// A rolling restart under `acks=1` producers that never rest. An old leader may hear of its successor only microseconds late.
+pub(super) fn planned_stops(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    const ROUND_MS: u64 = 1_200;
+    let producers = Producers {
+        records: (1, 1),
+        pause_ms: (0, 1),
+        ..Producers::new(2, Acks::Leader)
+    };
+    let mut scenario = scenario
+        .topic("t0", 3, FlushPolicy::Replicated)
+        .replication(3, 2)
+        .producers(producers)
+        .lasting_ms(4 * ROUND_MS);
+
+    let first = stream.index(3);
+    for round in 1..=3 {
+        let (node, down_ms) = ((first + round) % 3, 10);
+        let at = round as u64 * ROUND_MS + stream.below(100);
+        scenario = scenario.fault_at(at, Fault::CleanStop { node, down_ms });
+    }
+    scenario
+}

@@ -95,8 +95,10 @@ impl Broker {
                     catch_up_until: Some(now.instant.plus_millis(CATCH_UP_MS_MAX)),
                     until: now.instant.plus_millis(HANDOVER_MS_MAX),
                 });
-                let (replicas, mut env) = self.replicas();
-                replicas.begin_catch_up(&mut env);
+                if !self.config.planted.has(Planted::SHUTDOWN_WITHOUT_CATCH_UP) {
+                    let (replicas, mut env) = self.replicas();
+                    replicas.begin_catch_up(&mut env);
+                }
             }
             _ => self.begin_draining(DRAIN_MS_MAX),
         }
