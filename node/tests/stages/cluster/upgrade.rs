@@ -41,10 +41,14 @@ const ALL: [(&str, Scenario); 7] = [
     ("tiered cluster", tiered_cluster),
 ];
 
-/// The scenarios that the old release can run. The last two need ACLs and tiered storage, which came with levels 3 and 5.
+/// The scenarios that the old release can run. ACLs came with level 3 and tiered storage with 5. From 8 on, no release ignores a subnet.
 pub(crate) fn scenarios() -> &'static [(&'static str, Scenario)] {
-    let lacking = [3, 5].iter().filter(|level| OLD_LEVELS[0] < **level);
-    &ALL[..ALL.len() - lacking.count()]
+    let applies = |(name, _): &(&str, Scenario)| match *name {
+        "stored subnet" => (3..8).contains(&OLD_LEVELS[0]),
+        "tiered cluster" => OLD_LEVELS[0] >= 5,
+        _ => true,
+    };
+    Vec::from_iter(ALL.into_iter().filter(applies)).leak()
 }
 
 /// The levels of the first release, which does not report them itself.
