@@ -27,7 +27,7 @@ def issue_certificate(release: Release) -> None:
     names = f"DNS:*.kafka-nodes.{release.namespace}.svc.cluster.local,IP:{NODE_ADDRESS}"
     script = f"""
         new="openssl req -x509 -newkey rsa:2048 -nodes"
-        [ -e ca.pem ] || $new -subj /CN=ca -keyout ca.key -out ca.pem
+        [ -e ca.pem ] || $new -subj /CN=ca -addext keyUsage=critical,keyCertSign -keyout ca.key -out ca.pem
         $new -subj /CN=node -CA ca.pem -CAkey ca.key -addext basicConstraints=CA:FALSE -addext 'subjectAltName={names}' \
             -keyout node.key -out node.crt
         cat node.key node.crt >node.pem
