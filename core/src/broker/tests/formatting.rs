@@ -198,6 +198,7 @@ fn acls_stop_a_node_without_an_authorizer_unless_the_setting_is_empty() {
 fn running_node_without_an_authorizer_reports_the_first_acl() {
     let mut net = secured();
     net.properties.remove(AUTHORIZER);
+    net.properties.remove("super.users");
     restart(&mut net, 2);
     net.await_ready();
     assert_eq!(net.messages(2, ConditionKind::DenyIneffective), [""; 0]);
