@@ -175,7 +175,11 @@ fn certificates_reload_and_the_client_verifies_them() {
 #[test]
 fn a_plaintext_broker_stores_security_configs_and_warns_at_every_start() {
     let files = Certificates::generate();
-    let (site, _) = secured_site(&files, "PLAINTEXT", "super.users=admin");
+    let (site, _) = secured_site(
+        &files,
+        "PLAINTEXT",
+        "super.users=admin\nauthorizer.class.name=",
+    );
     let configs = [
         ("ssl.client.auth", "required"),
         ("listener.name.secure.plain.sasl.jaas.config", PASSWORD),
