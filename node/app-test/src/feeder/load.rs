@@ -16,6 +16,7 @@ pub(crate) struct Load(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     burst: u32,
+    is_skewed: bool,
     fed: u32,
     backlogs: Vec<(Duration, u32)>,
     /// The ids that were not in the latest of those backlogs.
@@ -35,6 +36,15 @@ impl Load {
 
     pub(crate) fn is_bursting(&self) -> bool {
         self.lock().burst > 0
+    }
+
+    /// While it is set, only the first --input gets its records. The others get theirs afterwards, in order.
+    pub(crate) fn set_skewed(&self, is_skewed: bool) {
+        self.lock().is_skewed = is_skewed;
+    }
+
+    pub(super) fn is_skewed(&self) -> bool {
+        self.lock().is_skewed
     }
 
     pub(crate) fn fed(&self) -> u32 {

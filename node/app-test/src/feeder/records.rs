@@ -9,7 +9,7 @@ use std::{
 };
 
 use seedlog_core::sorted::SortedSet;
-use seedlog_server::client::{Client, Record, Result};
+use seedlog_server::client::{Client, Delivery, Record, Result};
 use tokio::{sync::oneshot, task::JoinSet, time};
 
 use super::{
@@ -141,7 +141,8 @@ impl Source {
     ) -> Result<SortedSet<Id>, String> {
         let producer = self.client.producer().map_err(|error| error.to_string())?;
         // One task per record, so that a partition without a leader does not hold up the others.
-        let mut sends = JoinSet::new();
+        let mut sends: JoinSet<Result<(Id, Arc<str>, Delivery)>> = JoinSet::new();
+        let mut unsent: Vec<(usize, Id, Record)> = Vec::new();
         let mut is_running = true;
         loop {
             tokio::select! {
@@ -150,10 +151,7 @@ impl Source {
                     let (id, records) = self.next()?;
                     let count = id.0 as usize * records.len();
                     check_limits(count, count * self.template.text_bytes())?;
-                    for (record, topics) in records.into_iter().zip(&self.inputs) {
-                        let (producer, topic) = (producer.clone(), Arc::from(topic_of(topics, id)));
-                        sends.spawn(async move { producer.send(record).await.map(|it| (id, topic, it)) });
-                    }
+                    unsent.extend(records.into_iter().enumerate().map(|(input, record)| (input, id, record)));
                 }
                 Some(sent) = sends.join_next() => {
                     let (id, topic, stored) = sent.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
@@ -161,6 +159,13 @@ impl Source {
                     load.on_stored(id, partition, stored.offset.expect("the producer awaits acknowledgements"));
                 }
                 else => return Ok(SortedSet::new()),
+            }
+
+            let is_skewed = is_running && load.is_skewed();
+            for (input, id, record) in unsent.extract_if(.., |it| it.0 == 0 || !is_skewed) {
+                let topic = Arc::from(topic_of(&self.inputs[input], id));
+                let producer = producer.clone();
+                sends.spawn(async move { producer.send(record).await.map(|it| (id, topic, it)) });
             }
         }
     }

@@ -27,6 +27,8 @@ enum Target {
     Next,
     /// All. The commits of an outbox go on.
     All,
+    /// All, once the first input has run ahead of the others. A join has then committed records whose other side is still to come.
+    Joined,
 }
 
 const ROUNDS: [Target; 4] = [
@@ -53,7 +55,11 @@ impl Scenario<'_, '_> {
             .recorder
             .read(|history| load.with_ids(|ids| Watch::new(history, ids, now)));
 
-        for target in ROUNDS.into_iter().cycle() {
+        // A skew can change what a join writes, so it waits until the other rounds have had their try.
+        let workload = &self.run.args.workload;
+        let may_skew = self.is_retry && workload.inputs.len() > 1 && workload.feed.is_none();
+        let rounds = may_skew.then_some(Target::Joined).into_iter().chain(ROUNDS);
+        for target in rounds.cycle() {
             if self.run.now() >= now + timeout {
                 break;
             }
@@ -88,11 +94,16 @@ impl Scenario<'_, '_> {
         holds: &mut Holds,
     ) -> Result<bool> {
         let load = self.run.input.load.clone();
+        let length = REACTION_TIME / 2 + self.run.timing.period();
         let mut hold = Fault::new(Action::HoldRequest).api("Produce");
         if target == Target::Overtaken {
             self.run.recorder.aim_at_overtaken(Some(load.clone()));
         } else if target == Target::Next {
             hold = hold.times(1);
+        } else if target == Target::Joined {
+            load.set_skewed(true);
+            self.run.sleep(length).await?;
+            load.set_skewed(false);
         }
         holds.extend(self.hold_each(&hold));
 
@@ -104,7 +115,6 @@ impl Scenario<'_, '_> {
         let is_hit = |run: &Run<'_>| holds.iter().any(|it| run.cluster.hits(it.1) > 0);
         self.run.wait(OVERTAKE_TIME, is_hit).await?;
 
-        let length = REACTION_TIME / 2 + self.run.timing.period();
         let gap = self.await_gap(watch, length).await?;
         self.run.recorder.aim_at_overtaken(None);
         Ok(gap.is_some())
