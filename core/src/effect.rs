@@ -10,7 +10,6 @@ use crate::{
 
 /// An action that the driver must perform, in order.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Effect {
     /// Send one frame.
     Send {

@@ -1,4 +1,4 @@
-//! A set of small indexes for the paths that run once per batch, where a `SortedSet` costs too much.
+//! A set of small indexes for the paths that run once per batch, where a `BTreeSet` costs too much.
 
 /// Insertion takes amortised constant time, and emptying the set visits only its members.
 #[derive(Debug, Default)]

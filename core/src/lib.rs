@@ -85,11 +85,6 @@ mod request;
 pub mod security;
 mod share;
 mod size;
-// Unit tests compile a copy that counts its work.
-#[cfg(test)]
-#[doc(hidden)]
-#[path = "../wire/src/sorted/mod.rs"]
-pub mod sorted;
 pub mod storage;
 #[cfg(test)]
 mod test_model;
@@ -104,8 +99,5 @@ pub use coordinator::{RecordField, decode_internal_record};
 use seedlog_wire::id_ranges;
 #[doc(hidden)]
 pub use seedlog_wire::planted;
-#[cfg(not(test))]
-#[doc(hidden)]
-pub use seedlog_wire::sorted;
 #[doc(inline)]
 pub use seedlog_wire::{batch, client, ids, protocol, time};

@@ -9,14 +9,14 @@
 //!
 //! A machine whose files are being changed is left out, since its memory is then ahead of them.
 
-use std::fmt::{Debug, Display};
+use std::{
+    collections::BTreeMap,
+    fmt::{Debug, Display},
+};
 
 use bytes::Bytes;
 
-use crate::{
-    sorted::SortedMap,
-    storage::{DirEntry, FileId, FileOp, FilePath, OpResult, StorageFault},
-};
+use crate::storage::{DirEntry, FileId, FileOp, FilePath, OpResult, StorageFault};
 
 /// Performs a file operation at once. It must drop every write.
 pub type Perform<'disk> = dyn FnMut(FileOp) -> Result<OpResult, StorageFault> + 'disk;
@@ -32,7 +32,7 @@ pub struct Comparison {
 
 /// The part of a machine's state that a load must restore, as named values.
 #[derive(Debug, Default)]
-pub(crate) struct StoredState(SortedMap<String, Option<String>>);
+pub(crate) struct StoredState(BTreeMap<String, Option<String>>);
 
 impl StoredState {
     pub(crate) fn add(&mut self, name: impl Display, value: impl Debug) {

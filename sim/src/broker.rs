@@ -7,11 +7,11 @@ use std::{
 
 use seedlog_core::{
     batch::Validator,
-    broker::{self, Broker, Call, CheckedFrame, Effect, Input, Output},
+    broker::{self, Broker, Call, CheckedFrame, Effect},
     capacity::Capacity,
     ids::ConnectionId,
     protocol::health::Condition,
-    remote::{StoreRequest, StoreResult},
+    remote::StoreRequest,
     replay_check::{Comparison, Perform},
     replication::{FlushPolicy, PartitionState},
     storage::RecordBuffer,
@@ -152,26 +152,6 @@ impl Node for Today {
     fn poll_effect(&mut self) -> Option<Effect> {
         self.poll_local_effect()
             .or_else(|| self.store_requests.pop_front().map(Effect::Store))
-    }
-
-    // The next four are the released methods, for programs that wrap this node.
-    fn handle(&mut self, now: Now, input: Input) {
-        self.call(now, input.into());
-    }
-
-    fn on_store_result(&mut self, now: Now, id: u64, result: &StoreResult) {
-        let result = result.clone();
-        self.call(now, Call::Store { id, result });
-    }
-
-    fn poll_output(&mut self) -> Option<Output> {
-        let output = self.poll_local_effect()?.try_into();
-        Some(output.expect("a simulated node gets no schema command"))
-    }
-
-    fn poll_store_request(&mut self) -> Option<StoreRequest> {
-        let queued = self.store_requests.pop_front();
-        queued.or_else(|| self.broker.poll_store_request())
     }
 
     fn conditions(&self) -> Vec<Condition> {

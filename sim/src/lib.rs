@@ -106,7 +106,3 @@ pub mod transaction;
 mod trigger;
 #[doc(hidden)]
 pub mod workload;
-
-// Released names.
-#[doc(hidden)]
-pub use self::{flushed_offsets as marks, model as ghost, partition_table as places};

@@ -1,25 +1,24 @@
-//! The interface of a simulated broker: frames, file operations and time. Different releases can implement it in one run.
+//! The interface of a simulated broker: frames, file operations and time.
 
 use std::{fmt, rc::Rc};
 
 use seedlog_core::{
-    broker::{BrokerConfig, Call, Effect, Identity, Input, Output},
+    broker::{BrokerConfig, Call, Effect, Identity},
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
     protocol::health::Condition,
-    remote::{StoreRequest, StoreResult},
     replay_check::{Comparison, Perform},
     time::{Instant, Now},
 };
 
 use crate::history::Place;
 
-/// A broker of some release. An older release sits behind an adapter that translates today's boundary.
+/// A simulated broker. Tests wrap the real one to watch it, or to give it a flaw.
 pub trait Node {
-    /// Feeds one input.
-    fn handle(&mut self, now: Now, input: Input);
-    /// Takes the next output, in order.
-    fn poll_output(&mut self) -> Option<Output>;
-    /// Returns when [`Input::Timeout`] is next due.
+    /// Handles one call.
+    fn call(&mut self, now: Now, call: Call);
+    /// Takes the next effect. Requests to the object store come last.
+    fn poll_effect(&mut self) -> Option<Effect>;
+    /// Returns when [`Call::Timeout`] is next due.
     fn deadline(&self) -> Option<Instant>;
     /// Fills in the state that white-box checkers inspect.
     fn probe(&self, probe: &mut Probe);
@@ -31,32 +30,7 @@ pub trait Node {
         Vec::new()
     }
 
-    /// Takes the next request to the object store.
-    fn poll_store_request(&mut self) -> Option<StoreRequest> {
-        None
-    }
-
-    /// Completes a request to the object store.
-    fn on_store_result(&mut self, _now: Now, _id: u64, _result: &StoreResult) {}
-
-    /// Handles one call. The simulator uses only this and [`Self::poll_effect`]; by default they wrap the methods above.
-    #[doc(hidden)]
-    fn call(&mut self, now: Now, call: Call) {
-        match Input::try_from(call) {
-            Ok(input) => self.handle(now, input),
-            Err(Call::Store { id, result }) => self.on_store_result(now, id, &result),
-            Err(_) => unreachable!("the simulator makes no other call"),
-        }
-    }
-
-    /// Takes the next effect. Requests to the object store come last.
-    #[doc(hidden)]
-    fn poll_effect(&mut self) -> Option<Effect> {
-        let output = self.poll_output().map(Effect::from);
-        output.or_else(|| self.poll_store_request().map(Effect::Store))
-    }
-
-    /// Takes the beginning of a large frame. [`Input::Frame`] follows with all of it, unless the sender stops.
+    /// Takes the beginning of a large frame. [`Call::Frame`] follows with all of it, unless the sender stops.
     #[doc(hidden)]
     fn on_frame_part(&mut self, _now: Now, _part: FramePart) {}
 

@@ -2,7 +2,7 @@
 
 use bytes::Buf as _;
 use seedlog_core::{
-    broker::{Input, Output},
+    broker::{Call, Effect},
     ids::ConnectionId,
     protocol::{ApiKey, decode_response, messages::ProduceRequestData},
     storage::Frame,
@@ -62,8 +62,8 @@ fn flawed(flaw: Flaw) -> Release {
 }
 
 impl Node for Flawed {
-    fn handle(&mut self, now: Now, input: Input) {
-        if let Input::Frame { connection, bytes } = &input {
+    fn call(&mut self, now: Now, input: Call) {
+        if let Call::Frame { connection, bytes } = &input {
             let mut header = &bytes[..];
             match (ApiKey::from_i16(header.get_i16()), self.flaw) {
                 (Some(ApiKey::Produce), Flaw::Panics) => panic!("a flawed broker's panic"),
@@ -74,12 +74,12 @@ impl Node for Flawed {
                 _ => {}
             }
         }
-        self.node.handle(now, input);
+        self.node.call(now, input);
     }
 
-    fn poll_output(&mut self) -> Option<Output> {
-        let mut output = self.node.poll_output()?;
-        if let Output::Send { connection, frame } = &mut output
+    fn poll_effect(&mut self) -> Option<Effect> {
+        let mut output = self.node.poll_effect()?;
+        if let Effect::Send { connection, frame } = &mut output
             && let (Frame::Whole(bytes), Some((producer, version, id))) = (frame, self.produce)
             && (*connection, bytes.slice(4..).get_i32()) == (producer, id)
         {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use seedlog_core::{
-    broker::{Input, Output},
+    broker::{Call, Effect},
     event::Event,
     protocol::{ClientRequest, decode_response, encode_request},
     time::{Instant, Now},
@@ -231,8 +231,8 @@ struct Watched {
 }
 
 impl Node for Watched {
-    fn handle(&mut self, now: Now, input: Input) {
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.node.handle(now, input))) {
+    fn call(&mut self, now: Now, input: Call) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.node.call(now, input))) {
             let text = panic.downcast_ref::<&str>().map(ToString::to_string);
             let text = text.or_else(|| panic.downcast_ref().cloned());
             self.mailbox.borrow_mut().panic = Some(text.unwrap_or_default());
@@ -240,9 +240,9 @@ impl Node for Watched {
         }
     }
 
-    fn poll_output(&mut self) -> Option<Output> {
-        let output = self.node.poll_output();
-        if let Some(Output::Event(event)) = &output {
+    fn poll_effect(&mut self) -> Option<Effect> {
+        let output = self.node.poll_effect();
+        if let Some(Effect::Event(event)) = &output {
             if let Some(id) = self.id {
                 println!("node {id}: {event:?}");
             }

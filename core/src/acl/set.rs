@@ -1,21 +1,23 @@
 //! All ACLs, sorted so that a check visits only those of its resource and principal.
 
-use std::hash::{Hash, Hasher};
+use std::{
+    collections::BTreeSet,
+    hash::{Hash, Hasher},
+};
 
 use siphasher::sip::SipHasher13;
 
 use super::{ANY_PRINCIPAL, Acl, DENY, LITERAL, PREFIXED, WILDCARD};
-use crate::sorted::SortedSet;
 
 /// A resource type, a pattern type and a name.
 pub(crate) type Pattern<'a> = (i8, i8, &'a str);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Acls {
-    sorted: SortedSet<Acl<'static>>,
+    sorted: BTreeSet<Acl<'static>>,
     fingerprint: u64,
     /// Those that can never match.
-    ineffective_denies: SortedSet<Acl<'static>>,
+    ineffective_denies: BTreeSet<Acl<'static>>,
     /// The number of other DENY ACLs whose host is a subnet.
     subnet_denies: usize,
     /// Whether a registered broker ignores subnets. Then all do, so that no broker admits a client that another denies.
@@ -52,7 +54,7 @@ impl Acls {
         !self.has_broker_without_subnets
     }
 
-    pub(super) const fn ineffective_denies(&self) -> &SortedSet<Acl<'_>> {
+    pub(super) const fn ineffective_denies(&self) -> &BTreeSet<Acl<'_>> {
         &self.ineffective_denies
     }
 
@@ -65,7 +67,7 @@ impl Acls {
         self.fingerprint ^ self.has_broker_without_subnets as u64
     }
 
-    pub(crate) const fn all(&self) -> &SortedSet<Acl<'_>> {
+    pub(crate) const fn all(&self) -> &BTreeSet<Acl<'_>> {
         &self.sorted
     }
 

@@ -1,19 +1,18 @@
 //! The authorization decision.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use super::{ALLOW, ANY_PRINCIPAL, Acl, Acls, CLUSTER, LITERAL, Operation, Resource, host::Host};
 use crate::{
     config::{StaticConfig, broker_keys},
     forwarding::Principal,
     protocol::private::Permission,
-    sorted::SortedSet,
 };
 
 /// A node's authorizer settings.
 #[derive(Debug)]
 pub(crate) struct Authorizer {
-    super_users: SortedSet<String>,
+    super_users: BTreeSet<String>,
     allow_if_no_acl: bool,
 }
 

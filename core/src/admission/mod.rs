@@ -21,11 +21,12 @@ mod progress;
 #[cfg(test)]
 mod tests;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use self::progress::{MOVING_BYTES, Mark, Progress};
 use crate::{
     ids::ConnectionId,
     planted::{Planted, PlantedSet},
-    sorted::{SortedMap, SortedSet},
 };
 
 /// A buffer up to this size is part of the fixed cost of a connection, so a frame that fits it never waits for other frames. A
@@ -134,7 +135,7 @@ pub struct Admission {
     produce_bytes_kept: usize,
     /// The buffers of all connections.
     buffered_bytes: usize,
-    holders: SortedMap<ConnectionId, Holder>,
+    holders: BTreeMap<ConnectionId, Holder>,
     /// The sum of the holders that receive requests.
     held_bytes: usize,
     /// The sum of the small frames that were admitted.
@@ -144,13 +145,13 @@ pub struct Admission {
     /// The one connection whose frame may exceed the limit.
     overdraft: Option<ConnectionId>,
     /// The waiting frames, by ticket.
-    queues: [SortedMap<u64, Waiter>; QUEUES],
+    queues: [BTreeMap<u64, Waiter>; QUEUES],
     waiting: usize,
     next_ticket: u64,
     /// Something was freed since the queues were last served.
     is_freed: bool,
     woken: Vec<ConnectionId>,
-    progress: SortedMap<ConnectionId, Progress>,
+    progress: BTreeMap<ConnectionId, Progress>,
     sweeps: u64,
 }
 
@@ -166,17 +167,17 @@ impl Admission {
                 produce_bytes_kept(limit)
             },
             buffered_bytes: 0,
-            holders: SortedMap::new(),
+            holders: BTreeMap::new(),
             held_bytes: 0,
             small_bytes: 0,
             produce_bytes: 0,
             overdraft: None,
-            queues: [const { SortedMap::new() }; QUEUES],
+            queues: [const { BTreeMap::new() }; QUEUES],
             waiting: 0,
             next_ticket: 0,
             is_freed: false,
             woken: Vec::new(),
-            progress: SortedMap::new(),
+            progress: BTreeMap::new(),
             sweeps: 0,
         }
     }
@@ -278,7 +279,7 @@ impl Admission {
     }
 
     fn first_waiters(&self) -> impl Iterator<Item = (&u64, &Waiter)> {
-        self.queues.iter().filter_map(SortedMap::first_key_value)
+        self.queues.iter().filter_map(BTreeMap::first_key_value)
     }
 
     fn fits(&self, frame: &PartialFrame) -> bool {
@@ -413,7 +414,7 @@ impl Admission {
     pub fn sweep(&mut self, frames: &[PartialFrame]) -> Vec<ConnectionId> {
         self.sweeps += 1;
         let earlier = std::mem::take(&mut self.progress);
-        let (mut fast, mut stopped) = (SortedSet::new(), Vec::new());
+        let (mut fast, mut stopped) = (BTreeSet::new(), Vec::new());
         for frame in frames {
             let (id, received) = (frame.connection, frame.received);
             let is_waiting = self.holder(id).queue.is_some();
@@ -449,7 +450,7 @@ impl Admission {
     }
 
     /// Leaves each other frame only its buffer. Once that is full, the frame asks again, ahead of all that arrived after it.
-    fn end_reservations_except(&mut self, fast: &SortedSet<ConnectionId>) {
+    fn end_reservations_except(&mut self, fast: &BTreeSet<ConnectionId>) {
         let others = self.holders.iter();
         let others = others.filter(|(id, it)| it.reserved + it.small > 0 && !fast.contains(*id));
         for id in Vec::from_iter(others.map(|(id, _)| *id)) {
@@ -467,7 +468,7 @@ impl Admission {
     /// A link requests little from each source broker, but must accept a large batch from any. The largest response may go on.
     #[must_use]
     pub fn oversized_responses(&self, is_source: fn(ConnectionId) -> bool) -> Vec<ConnectionId> {
-        let mut smallest_first = SortedSet::new();
+        let mut smallest_first = BTreeSet::new();
         for (id, holder) in self.holders.iter().filter(|(id, _)| is_source(**id)) {
             smallest_first.insert((holder.buffer, *id));
         }

@@ -16,7 +16,6 @@ use crate::{
 
 /// Something that the driver reports to the broker, with [`Broker::call`](super::Broker::call).
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Call {
     /// A client connected.
     Connected {

@@ -1,5 +1,7 @@
 //! Connections to other brokers for the requests of coordinators.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::{
@@ -15,7 +17,6 @@ use crate::{
         private::{CoordinatorClientId, Hop},
     },
     registry::carried,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -85,7 +86,7 @@ impl CoordinatorLane {
 #[derive(Debug)]
 pub(super) struct CoordinatorCalls {
     pub(super) peers: Peers<CoordinatorLane>,
-    calls: SortedMap<CallId, (coordinator::CallId, i16, Decoder)>,
+    calls: BTreeMap<CallId, (coordinator::CallId, i16, Decoder)>,
     last_id: u64,
 }
 
@@ -98,7 +99,7 @@ impl CoordinatorCalls {
                 seed,
                 COORDINATOR_CONNECTIONS,
             ),
-            calls: SortedMap::new(),
+            calls: BTreeMap::new(),
             last_id: 0,
         }
     }

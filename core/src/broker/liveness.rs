@@ -4,6 +4,8 @@
 //! knows which of them died with its predecessor. A broker that hands over its leaderships watches all voters, to notice when no
 //! controller can be elected any more.
 
+use std::collections::BTreeMap;
+
 use super::{Broker, BrokerConfig, Effect};
 use crate::{
     client::Address,
@@ -14,7 +16,6 @@ use crate::{
     peer::{DetectorOutput, FailureDetector, Target},
     planted::Planted,
     raft::EarlyElection,
-    sorted::SortedMap,
     time::{Instant, Now},
 };
 
@@ -47,7 +48,7 @@ impl Liveness {
         running.count() < voters.majority()
     }
 
-    fn targets(&self, config: &BrokerConfig, cluster: &Cluster) -> SortedMap<NodeId, Target> {
+    fn targets(&self, config: &BrokerConfig, cluster: &Cluster) -> BTreeMap<NodeId, Target> {
         let voters = cluster.raft().voters().iter().map(|voter| voter.id);
         targets(config, cluster, voters.filter(|_| self.watches_voters))
     }
@@ -164,7 +165,7 @@ fn targets(
     config: &BrokerConfig,
     cluster: &Cluster,
     others: impl Iterator<Item = NodeId>,
-) -> SortedMap<NodeId, Target> {
+) -> BTreeMap<NodeId, Target> {
     let is_voter = cluster.raft().voters().get(config.node_id).is_some();
     let brokers = cluster
         .image()

@@ -20,7 +20,6 @@
 //! After every [`Broker::call`] the driver takes all effects. It may delay or fail any storage operation, since the broker
 //! itself holds back dependent work. It makes a [`Call::Timeout`] at [`Broker::deadline`] or later.
 
-mod boxed;
 mod budgets;
 mod call;
 mod configs;
@@ -36,7 +35,6 @@ mod outbound;
 mod peer_logins;
 mod polling;
 mod probe;
-mod released;
 mod repairing;
 mod replay_check;
 mod routing;
@@ -58,12 +56,7 @@ use rand_chacha::{
 };
 pub use status::{LimitUsage, ReplicaStatus, ShareStatus, Status};
 
-#[doc(hidden)]
-pub use self::boxed::BoxedBroker;
-pub use self::{
-    call::Call,
-    released::{CompressedProduce, Input, Output},
-};
+pub use self::call::Call;
 use self::{
     coordinating::Coordinators, outbound::Outbound, peer_logins::PeerLogins, stopping::Stopping,
 };

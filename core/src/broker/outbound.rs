@@ -1,6 +1,6 @@
 //! Outgoing connections to other nodes: resolves addresses and routes each response to its caller.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
@@ -14,12 +14,11 @@ use crate::{
     ids::{ConnectionId, NodeId},
     mirror::Mirrors,
     peer::{
-        Answer, CLIENT_ID_PREFIX, Call, CallError, CallId, Lane, PeerConfig, PeerOutput, Peers,
+        CLIENT_ID_PREFIX, Call, CallError, CallId, CallResult, Lane, PeerConfig, PeerOutput, Peers,
     },
     protocol::Listener,
     raft,
     replica_manager::LeaderCall,
-    sorted::SortedMap,
     storage::Frame,
     time::Instant,
 };
@@ -43,7 +42,7 @@ pub(super) struct Outbound {
     pub(super) logins: PeerLogins,
     /// The cluster links, which have their own connections.
     pub(super) mirrors: Mirrors,
-    callers: SortedMap<CallId, Caller>,
+    callers: BTreeMap<CallId, Caller>,
     next: u64,
 }
 
@@ -58,7 +57,7 @@ impl Outbound {
             coordinators: CoordinatorCalls::new(node, !seed),
             logins,
             mirrors: Mirrors::new(),
-            callers: SortedMap::new(),
+            callers: BTreeMap::new(),
             next: 0,
         }
     }
@@ -98,7 +97,7 @@ impl Outbound {
     /// Returns the caller, destination and outcome of the next completed request.
     fn poll_response(&mut self) -> Option<(Caller, NodeId, Result<Bytes, CallError>)> {
         loop {
-            let Answer { id, node, outcome } = self.peers.poll_answer()?;
+            let CallResult { id, node, outcome } = self.peers.poll_answer()?;
             if let Some(caller) = self.callers.remove(&id) {
                 return Some((caller, node, outcome));
             }

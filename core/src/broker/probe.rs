@@ -7,7 +7,6 @@ use crate::{
     log::LogState,
     raft::Raft,
     replication::{FlushPolicy, Leadership, Partition, PartitionState},
-    sorted::StableSort,
 };
 
 /// The snapshot's version, bumped when a field changes its meaning.
@@ -113,7 +112,7 @@ pub(super) fn take(broker: &Broker) -> Probe {
         .iter()
         .map(|(_, partition)| of(partition))
         .collect();
-    partitions.stable_sort_by(|one, other| one.name.cmp(&other.name));
+    partitions.sort_by(|one, other| one.name.cmp(&other.name));
     Probe {
         version: PROBE_VERSION,
         ready: broker.is_serving(),

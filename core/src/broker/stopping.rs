@@ -1,10 +1,11 @@
 //! Controlled shutdown: lets followers catch up, moves leaderships, completes requests, closes logs, then writes checkpoints and the
 //! clean-shutdown marker. Each step is durable before the next.
 
+use std::collections::BTreeSet;
+
 use super::{Broker, Effect, Stage};
 use crate::{
-    capacity::Capacity, event::Event, planted::Planted, replication::SlotId, sorted::SortedSet,
-    time::Instant,
+    capacity::Capacity, event::Event, planted::Planted, replication::SlotId, time::Instant,
 };
 
 /// How long the controller may take to move leaderships to other brokers.
@@ -39,8 +40,8 @@ pub(super) enum Stopping {
     /// Logs write their indexes and flush.
     Closing {
         /// Logs that have not started to close.
-        waiting: SortedSet<SlotId>,
-        open: SortedSet<SlotId>,
+        waiting: BTreeSet<SlotId>,
+        open: BTreeSet<SlotId>,
         /// Whether the metadata log is not closed yet.
         metadata: bool,
         /// After this, shutdown continues without them and is unclean; `None` once it has passed.
@@ -209,7 +210,7 @@ impl Broker {
         let until = self.now.instant.plus_millis(CLOSING_MS_MAX);
         self.stage = Stage::Stopping(Stopping::Closing {
             waiting,
-            open: SortedSet::new(),
+            open: BTreeSet::new(),
             metadata: true,
             until: Some(until),
         });

@@ -6,6 +6,8 @@
 //! | leads, and a transaction in it lost its state when `__transaction_state` was deleted | `transaction_hanging` |
 //! | leads, and a transaction in it has had no write for longer than any timeout | `transaction_hanging` |
 
+use std::collections::BTreeMap;
+
 use super::Broker;
 use crate::{
     cluster::Source,
@@ -15,7 +17,6 @@ use crate::{
     planted::PlantedSet,
     protocol::health::{Condition, ConditionKind},
     replication::{Partition, Partitions, SlotScan},
-    sorted::SortedMap,
     time::{Instant, Timestamp},
 };
 
@@ -78,7 +79,7 @@ struct OpenTransaction {
 struct Scan {
     slots: SlotScan,
     follows_deletion: bool,
-    open: SortedMap<TopicPartition, OpenTransaction>,
+    open: BTreeMap<TopicPartition, OpenTransaction>,
     rejected: Vec<TopicPartition>,
     hanging: Vec<(TopicPartition, OpenTransaction)>,
 }
@@ -90,7 +91,7 @@ pub(super) struct StuckPartitions {
     /// The id of `__transaction_state` at the last scan.
     state_topic: Option<Uuid>,
     /// Of followers too, which may come to lead.
-    open: SortedMap<TopicPartition, OpenTransaction>,
+    open: BTreeMap<TopicPartition, OpenTransaction>,
 }
 
 impl StuckPartitions {
@@ -99,7 +100,7 @@ impl StuckPartitions {
             scan: Scan::default(),
             next_scan: Instant::ORIGIN,
             state_topic: None,
-            open: SortedMap::new(),
+            open: BTreeMap::new(),
         }
     }
 

@@ -1,12 +1,13 @@
 //! Collects the conditions that the parts of a broker find, for its heartbeats and its log.
 
+use std::collections::BTreeMap;
+
 use crate::{
     config::{StaticConfig, broker_keys},
     event::Event,
     ids::NodeId,
     protocol::health::{Condition, ConditionKind},
     size::size,
-    sorted::SortedMap,
 };
 
 /// The part of a broker that finds a condition.
@@ -28,7 +29,7 @@ pub(crate) enum Source {
 
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
-    by_source: SortedMap<Source, Vec<Condition>>,
+    by_source: BTreeMap<Source, Vec<Condition>>,
     /// The conditions whose beginning has been logged.
     logged: Vec<Condition>,
     /// Whether the disk is too full for fetched records, which the leaders must know.

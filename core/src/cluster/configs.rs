@@ -1,5 +1,7 @@
 //! Configs in effect, from the static settings and the committed overrides.
 
+use std::collections::BTreeSet;
+
 use super::Cluster;
 use crate::{
     config::{Layers, LogConfig, TopicConfigs},
@@ -8,7 +10,6 @@ use crate::{
         image::{Change, ConfigResource, ResourceKind},
     },
     registry,
-    sorted::SortedSet,
 };
 
 impl Cluster {
@@ -19,7 +20,7 @@ impl Cluster {
     /// Drops the config changes of a batch that this node need not apply: those of other brokers, and all but the first of each
     /// resource. The image has the whole batch by the time that the first is applied.
     pub(super) fn skip_needless_configs(&self, changes: &mut Vec<Change>) {
-        let (own, mut seen) = (ConfigResource::broker(self.node_id), SortedSet::new());
+        let (own, mut seen) = (ConfigResource::broker(self.node_id), BTreeSet::new());
         changes.retain(|change| {
             let Change::Config(resource) = change else {
                 return true;
@@ -40,7 +41,7 @@ impl Cluster {
     /// Returns a topic's configs, from its own overrides and every layer below.
     pub(crate) fn configs_of(&self, topic: &str) -> TopicConfigs<'_> {
         let overrides = self.image().topic_configs(topic);
-        TopicConfigs::new(self.layers(), &self.log_defaults, overrides)
+        TopicConfigs::new(&self.log_defaults, overrides)
     }
 
     /// Returns the config of a topic's logs, without the policies that would harm this kind of topic.

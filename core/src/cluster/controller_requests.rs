@@ -11,13 +11,12 @@
 //! As in Kafka, a request whose response is lost is retried. The first attempt may have taken effect, which the second response
 //! then reflects.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use crate::{
     controller::{AnyRequest, Ticket},
     forwarding::Principal,
     ids::NodeId,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -64,8 +63,8 @@ struct PendingRequest {
 
 #[derive(Debug, Default)]
 pub(super) struct PendingRequests {
-    controller_requests: SortedMap<ControllerRequestId, PendingRequest>,
-    here: SortedMap<Ticket, ControllerRequestId>,
+    controller_requests: BTreeMap<ControllerRequestId, PendingRequest>,
+    here: BTreeMap<Ticket, ControllerRequestId>,
     next: u64,
     /// The first controller that responded, until an AlterPartition fails. Only a planted bug reads this.
     decided: Option<NodeId>,

@@ -1,10 +1,11 @@
 //! Remembers who waits for each decision of the local controller.
 
+use std::collections::BTreeMap;
+
 use super::ControllerRequestId;
 use crate::{
     controller::{AnyReply, Ticket},
     request::Call,
-    sorted::SortedMap,
 };
 
 /// The origin of a request to the local controller.
@@ -18,7 +19,7 @@ pub(super) enum Requester {
 
 #[derive(Debug, Default)]
 pub(super) struct Requesters {
-    waiting: SortedMap<Ticket, Requester>,
+    waiting: BTreeMap<Ticket, Requester>,
     last_ticket: u64,
 }
 

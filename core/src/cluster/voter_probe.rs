@@ -1,5 +1,7 @@
 //! Finds out which feature levels the other voters support. Voters do not register as brokers do, so the leader sends them ApiVersions.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::ControllerRequestId;
@@ -11,7 +13,6 @@ use crate::{
     ids::NodeId,
     peer::{Call, CallError},
     protocol::{ApiKey, decode_body, encode_body, messages::ApiVersionsRequestData},
-    sorted::SortedMap,
 };
 
 /// The first version that lists features whose lowest level is 0.
@@ -21,7 +22,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// One round of requests. Nothing is cached between rounds, since a voter may have been rolled back.
 #[derive(Debug, Default)]
 pub(super) struct VoterProbe {
-    in_flight: SortedMap<ControllerRequestId, NodeId>,
+    in_flight: BTreeMap<ControllerRequestId, NodeId>,
     found: VoterFeatures,
 }
 

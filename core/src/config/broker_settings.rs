@@ -1,6 +1,6 @@
 //! Typed broker-wide settings.
 
-use std::sync::LazyLock;
+use std::{collections::BTreeSet, sync::LazyLock};
 
 use super::{
     OverrideMap, broker_keys,
@@ -8,7 +8,6 @@ use super::{
     setting::{BrokerSetting, Value},
     static_config::StaticConfig,
 };
-use crate::sorted::SortedSet;
 
 const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
@@ -88,7 +87,7 @@ pub struct BrokerSettings {
 }
 
 /// The default settings and the config names that affect them. Settings are resolved often, so the all-defaults case is cached.
-static DEFAULTS: LazyLock<(SortedSet<&'static str>, BrokerSettings)> = LazyLock::new(|| {
+static DEFAULTS: LazyLock<(BTreeSet<&'static str>, BrokerSettings)> = LazyLock::new(|| {
     let (fixed, none) = (StaticConfig::default(), OverrideMap::new());
     let mut reader = Reader::new(Layers::new(&fixed, &none, &none));
     let settings = BrokerSettings::read(&mut reader);
@@ -98,14 +97,14 @@ static DEFAULTS: LazyLock<(SortedSet<&'static str>, BrokerSettings)> = LazyLock:
 struct Reader<'layers> {
     layers: Layers<'layers>,
     /// The config names that were looked up.
-    requested: SortedSet<&'static str>,
+    requested: BTreeSet<&'static str>,
 }
 
 impl<'layers> Reader<'layers> {
     const fn new(layers: Layers<'layers>) -> Self {
         Self {
             layers,
-            requested: SortedSet::new(),
+            requested: BTreeSet::new(),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Validators of parsed config values, with Kafka's error messages.
 
+use std::collections::BTreeSet;
+
 use super::kind::{ConfigError, ConfigValue};
-use crate::sorted::SortedSet;
 
 /// A check on a parsed value.
 #[derive(Clone, Copy, Debug)]
@@ -117,7 +118,7 @@ impl Check {
 }
 
 fn distinct(items: Vec<String>) -> Vec<String> {
-    let mut seen = SortedSet::new();
+    let mut seen = BTreeSet::new();
     items
         .into_iter()
         .filter(|item| seen.insert(item.clone()))

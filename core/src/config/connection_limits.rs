@@ -1,7 +1,8 @@
 //! The limits on client connections.
 
+use std::collections::BTreeMap;
+
 use super::{ConfigError, Layers, broker_keys};
-use crate::sorted::SortedMap;
 
 const PER_LISTENER: [&str; 2] = [
     broker_keys::MAX_CONNECTIONS.name(),
@@ -16,7 +17,7 @@ pub(crate) struct ConnectionLimits {
     /// Host names and addresses with a limit of their own.
     pub(crate) overrides: Vec<(String, usize)>,
     /// The [`PER_LISTENER`] settings that are set, by their full names.
-    scoped: SortedMap<String, usize>,
+    scoped: BTreeMap<String, usize>,
 }
 
 impl ConnectionLimits {
@@ -39,7 +40,7 @@ impl ConnectionLimits {
             layers.cluster_default(),
             layers.per_broker(),
         ];
-        let mut scoped = SortedMap::new();
+        let mut scoped = BTreeMap::new();
         for (name, text) in settings
             .into_iter()
             .flatten()

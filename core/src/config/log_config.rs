@@ -47,7 +47,7 @@ pub enum CompressionType {
 
 /// The config of one topic's logs, parsed and checked.
 ///
-/// Times are milliseconds, sizes are bytes; `None` is "no limit". The struct is released and gains no fields.
+/// Times are milliseconds, sizes are bytes; `None` is "no limit".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
     /// `segment.bytes`, or `internal.segment.bytes` where a test sets it.
@@ -68,10 +68,10 @@ pub struct LogConfig {
     pub retention_ms: Option<i64>,
     /// `retention.bytes`.
     pub retention_bytes: Option<i64>,
-    /// `max.message.bytes`.
+    /// `max.message.bytes`. The log sizes reads by it, and never rejects a stored batch.
     pub max_message_bytes: u32,
     /// `file.delete.delay.ms`.
-    pub file_delete_delay_ms: i64,
+    pub file_delete_delay_ms: u64,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
     /// `min.compaction.lag.ms`.
@@ -104,7 +104,18 @@ pub struct LogConfig {
     pub preallocate: bool,
     /// `remote.storage.enable`.
     pub remote_storage_enable: bool,
-    internal_segment_bytes: bool,
+    /// `remote.log.copy.disable`.
+    pub remote_log_copy_disable: bool,
+    /// `local.retention.ms`: -1 is no limit, and -2 is `retention.ms`.
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`: -1 is no limit, and -2 is `retention.bytes`.
+    pub local_retention_bytes: i64,
+    /// `errors.deadletterqueue.group.enable`.
+    pub accepts_dead_letters: bool,
+    /// Whether appends fail before the disk is full, which keeps space for the operations that free it. Only the metadata log
+    /// turns this off.
+    pub(crate) leaves_reserve: bool,
+    pub(crate) internal_segment_bytes: bool,
 }
 
 static BUILT_IN: LazyLock<LogConfig> = LazyLock::new(|| {
@@ -140,6 +151,11 @@ static BUILT_IN: LazyLock<LogConfig> = LazyLock::new(|| {
         unclean_leader_election_enable: false,
         preallocate: false,
         remote_storage_enable: false,
+        remote_log_copy_disable: false,
+        local_retention_ms: 0,
+        local_retention_bytes: 0,
+        accepts_dead_letters: false,
+        leaves_reserve: true,
         internal_segment_bytes: false,
     };
     let defaults = topic_keys()
@@ -178,18 +194,8 @@ impl LogConfig {
 
     /// Returns whether records are fsynced before they are acknowledged: the flush policy `durable`.
     #[must_use]
-    pub const fn flushes_before_answer(&self) -> bool {
+    pub const fn is_durable(&self) -> bool {
         self.flush_messages == 1
-    }
-
-    /// Returns the age at which a segment is closed; a compacted topic may not wait longer than its compaction lag.
-    #[must_use]
-    pub fn max_segment_ms(&self) -> i64 {
-        if self.cleanup_policy.compact && self.max_compaction_lag_ms > 0 {
-            self.segment_ms.min(self.max_compaction_lag_ms)
-        } else {
-            self.segment_ms
-        }
     }
 
     /// Takes the values of topic configs, by name. Fields without one stay as they are.
@@ -216,7 +222,7 @@ impl LogConfig {
         set(&mut self.retention_ms, find(values, topic_keys::RETENTION_MS).map(limit));
         set(&mut self.retention_bytes, find(values, topic_keys::RETENTION_BYTES).map(limit));
         set(&mut self.max_message_bytes, find(values, topic_keys::MAX_MESSAGE_BYTES).map(size));
-        set(&mut self.file_delete_delay_ms, find(values, topic_keys::FILE_DELETE_DELAY_MS));
+        set(&mut self.file_delete_delay_ms, find(values, topic_keys::FILE_DELETE_DELAY_MS).map(|ms| u64::try_from(ms).unwrap_or(0)));
         set(&mut self.delete_retention_ms, find(values, topic_keys::DELETE_RETENTION_MS));
         set(&mut self.min_compaction_lag_ms, find(values, topic_keys::MIN_COMPACTION_LAG_MS));
         set(&mut self.max_compaction_lag_ms, find(values, topic_keys::MAX_COMPACTION_LAG_MS));
@@ -233,6 +239,10 @@ impl LogConfig {
         set(&mut self.unclean_leader_election_enable, find(values, topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE));
         set(&mut self.preallocate, find(values, topic_keys::PREALLOCATE));
         set(&mut self.remote_storage_enable, find(values, topic_keys::REMOTE_STORAGE_ENABLE));
+        set(&mut self.remote_log_copy_disable, find(values, topic_keys::REMOTE_LOG_COPY_DISABLE));
+        set(&mut self.local_retention_ms, find(values, topic_keys::LOCAL_RETENTION_MS));
+        set(&mut self.local_retention_bytes, find(values, topic_keys::LOCAL_RETENTION_BYTES));
+        set(&mut self.accepts_dead_letters, find(values, topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE));
     }
 }
 
@@ -328,6 +338,7 @@ mod tests {
             "message.timestamp.type" => "LogAppendTime",
             "min.cleanable.dirty.ratio" => "0.25",
             "preallocate" | "remote.storage.enable" | "unclean.leader.election.enable" => "true",
+            "remote.log.copy.disable" | "errors.deadletterqueue.group.enable" => "true",
             "compression.gzip.level" | "compression.lz4.level" | "compression.zstd.level" => "7",
             _ => "1234567",
         };
@@ -337,8 +348,8 @@ mod tests {
             let config = LogConfig::default().with_overrides(&overrides);
             config.is_ok_and(|config| config != LogConfig::default())
         };
-        // The 27 public fields, one of which has two configs.
-        assert_eq!(topic_keys().iter().filter(has_field).count(), 28);
+        // The 31 public fields, one of which has two configs.
+        assert_eq!(topic_keys().iter().filter(has_field).count(), 32);
     }
 
     #[test]

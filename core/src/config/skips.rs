@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::topic_keys;
-use crate::{config::OverrideMap, ids::Offset, sorted::StableSort};
+use crate::{config::OverrideMap, ids::Offset};
 
 pub(crate) const SKIP: &str = topic_keys::SEEDLOG_REMOTE_SKIP_OFFSETS.name();
 
@@ -31,7 +31,7 @@ pub(crate) fn of_partition(configs: &OverrideMap, partition: i32) -> Vec<Range<O
 /// Sorts ranges, and joins those that touch.
 pub(crate) fn merged(mut ranges: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
     ranges.retain(|it| !it.is_empty());
-    ranges.stable_sort_by_key(|it| it.start);
+    ranges.sort_by_key(|it| it.start);
     ranges.dedup_by(|next, last| {
         let touches = next.start <= last.end;
         if touches {

@@ -1,9 +1,6 @@
 //! The configs of a topic with `remote.storage.enable=true` (KIP-405, KIP-950).
 
-use super::{
-    ConfigError, Layers, LogConfig, OverrideMap, TopicConfigs, broker_keys, setting::TopicSetting,
-    topic_keys,
-};
+use super::{ConfigError, Layers, LogConfig, OverrideMap, broker_keys, topic_keys};
 
 /// A local limit with this value equals the total limit.
 const SAME_AS_TOTAL: i64 = -2;
@@ -23,16 +20,15 @@ pub(crate) struct TierConfig {
 }
 
 impl TierConfig {
-    pub(crate) fn of(configs: &TopicConfigs<'_>, config: &LogConfig) -> Option<Self> {
+    pub(crate) fn of(config: &LogConfig) -> Option<Self> {
         if !config.remote_storage_enable {
             return None;
         }
-        let is_copy_disabled = is_copy_disabled(configs);
-        let limit = |setting, total: Option<i64>| {
+        let is_copy_disabled = config.remote_log_copy_disable;
+        let limit = |local: i64, total: Option<i64>| {
             let total = total.filter(|it| *it >= 0);
             // A broker's default may contradict the topic's configs.
-            let local =
-                Some(local_limit(configs, setting)).filter(|it| *it >= 0 && !is_copy_disabled);
+            let local = Some(local).filter(|it| *it >= 0 && !is_copy_disabled);
             TierLimit {
                 total,
                 local: local.into_iter().chain(total).min(),
@@ -40,8 +36,8 @@ impl TierConfig {
         };
         Some(Self {
             is_copy_disabled,
-            ms: limit(topic_keys::LOCAL_RETENTION_MS, config.retention_ms),
-            bytes: limit(topic_keys::LOCAL_RETENTION_BYTES, config.retention_bytes),
+            ms: limit(config.local_retention_ms, config.retention_ms),
+            bytes: limit(config.local_retention_bytes, config.retention_bytes),
         })
     }
 }
@@ -59,19 +55,7 @@ pub(crate) fn has_store(layers: &Layers<'_>) -> bool {
         == Some(true)
 }
 
-fn is_copy_disabled(configs: &TopicConfigs<'_>) -> bool {
-    configs.get(topic_keys::REMOTE_LOG_COPY_DISABLE) == Some(true)
-}
-
-fn local_limit(configs: &TopicConfigs<'_>, setting: TopicSetting<i64>) -> i64 {
-    configs.get(setting).unwrap_or(SAME_AS_TOTAL)
-}
-
-pub(super) fn validate(
-    layers: &Layers<'_>,
-    configs: &TopicConfigs<'_>,
-    config: &LogConfig,
-) -> Result<(), ConfigError> {
+pub(super) fn validate(layers: &Layers<'_>, config: &LogConfig) -> Result<(), ConfigError> {
     if !has_store(layers) {
         return Err(ConfigError::new(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
@@ -83,19 +67,20 @@ pub(super) fn validate(
         ));
     }
 
-    for (name, local_setting, total) in [
+    for (name, local_setting, total, local) in [
         (
             topic_keys::RETENTION_BYTES,
             topic_keys::LOCAL_RETENTION_BYTES,
             config.retention_bytes,
+            config.local_retention_bytes,
         ),
         (
             topic_keys::RETENTION_MS,
             topic_keys::LOCAL_RETENTION_MS,
             config.retention_ms,
+            config.local_retention_ms,
         ),
     ] {
-        let local = local_limit(configs, local_setting);
         let total = total.unwrap_or(-1);
         let why = match local {
             SAME_AS_TOTAL => continue,
@@ -103,7 +88,7 @@ pub(super) fn validate(
             _ if (0..local).contains(&total) => {
                 format!("Value must not be more than {name} property value: {total}")
             }
-            _ if local != total && is_copy_disabled(configs) => {
+            _ if local != total && config.remote_log_copy_disable => {
                 format!("remote.log.copy.disable=true needs the value of {name}, or -2.")
             }
             _ => continue,

@@ -1,36 +1,27 @@
 //! Resolves the configs of one topic: its overrides first, then the broker's layers.
 
 use super::{
-    ConfigError, Layers, LogConfig, OverrideMap,
+    ConfigError, LogConfig, OverrideMap,
     setting::{TopicSetting, Value},
 };
 
 /// The configs of one topic, as one broker sees them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TopicConfigs<'a> {
-    layers: Layers<'a>,
-    /// [`Layers::log_defaults`], which a broker keeps because every topic needs it.
+    /// [`Layers::log_defaults`](super::Layers::log_defaults), which a broker keeps because every topic needs it.
     log_defaults: &'a LogConfig,
     overrides: &'a OverrideMap,
 }
 
 impl<'a> TopicConfigs<'a> {
     pub(crate) const fn new(
-        layers: Layers<'a>,
         log_defaults: &'a LogConfig,
         overrides: &'a OverrideMap,
     ) -> Self {
         Self {
-            layers,
             log_defaults,
             overrides,
         }
-    }
-
-    /// Returns the value that applies; `None` if it is null.
-    pub(crate) fn get<T: Value>(&self, setting: TopicSetting<T>) -> Option<T> {
-        self.own(setting)
-            .or_else(|| setting.parse(&self.layers.topic_default_plain(setting.key())?))
     }
 
     /// Returns the value that the topic itself sets.

@@ -1,7 +1,7 @@
 //! Validation across configs: conflicts, and restrictions on dynamic updates.
 
 use super::{
-    OverrideMap, TopicConfigs, broker_keys,
+    OverrideMap, broker_keys,
     broker_keys::broker_key,
     connection_limits::ConnectionLimits,
     key::{UpdateMode, topic_key},
@@ -106,9 +106,7 @@ pub fn validate_topic_overrides(
         }
     }
 
-    let defaults = layers.log_defaults();
-    let configs = TopicConfigs::new(*layers, &defaults, overrides);
-    let config = configs.log()?;
+    let config = layers.log_config(overrides)?;
     if config.min_compaction_lag_ms > config.max_compaction_lag_ms {
         return Err(ConfigError::new(format!(
             "conflict topic config setting min.compaction.lag.ms ({}) > max.compaction.lag.ms ({})",
@@ -116,7 +114,7 @@ pub fn validate_topic_overrides(
         )));
     }
     if config.remote_storage_enable {
-        super::tiering::validate(layers, &configs, &config)?;
+        super::tiering::validate(layers, &config)?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Feature levels: what this release supports, and what each level enables.
 
-use std::ops::RangeInclusive;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use super::{
     image::MetadataImage,
@@ -13,7 +13,6 @@ use crate::{
     acl::SUBNETS_LEVEL,
     config::{Gate, Layers, broker_keys},
     ids::NodeId,
-    sorted::SortedMap,
 };
 
 /// Kafka's feature whose level 1 enables the consumer rebalance protocol (KIP-848).
@@ -88,7 +87,7 @@ pub(crate) const FEATURES: [Feature; 5] = [
 ];
 
 /// The features of each other voter; `None` if it did not respond.
-pub(crate) type VoterFeatures = SortedMap<NodeId, Option<Vec<FeatureRangeV1>>>;
+pub(crate) type VoterFeatures = BTreeMap<NodeId, Option<Vec<FeatureRangeV1>>>;
 
 /// Returns the levels of a feature that a node supports.
 pub(crate) fn supported_levels(ranges: &[FeatureRangeV1], name: &str) -> RangeInclusive<u16> {

@@ -1,9 +1,10 @@
 //! Broker heartbeat sessions, which the active controller keeps in memory only.
 
+use std::collections::BTreeMap;
+
 use super::{decide::BrokerSession, image::MetadataImage};
 use crate::{
     ids::{NodeId, Offset},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -39,7 +40,7 @@ struct Session {
 /// The sessions of all brokers, fenced ones too: a second process under one id must not register while the first lives.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions {
-    by_broker: SortedMap<NodeId, Session>,
+    by_broker: BTreeMap<NodeId, Session>,
 }
 
 impl Sessions {

@@ -1,19 +1,18 @@
 //! Splits a coordinator request by shard, and merges the shards' responses.
 
-use std::mem::take;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+};
 
 use super::{partition_for, txn::ADD_PARTITIONS_BATCHED_SINCE};
-use crate::{
-    protocol::{
-        ErrorCode, KafkaString, RequestBody, ResponseBody,
-        messages::{
-            AddPartitionsToTxnRequestData, ConsumerGroupDescribeRequestData,
-            DeleteGroupsRequestData, DescribeGroupsRequestData,
-            DescribeShareGroupOffsetsRequestData, DescribeTransactionsRequestData,
-            OffsetFetchRequestData, ShareGroupDescribeRequestData,
-        },
+use crate::protocol::{
+    ErrorCode, KafkaString, RequestBody, ResponseBody,
+    messages::{
+        AddPartitionsToTxnRequestData, ConsumerGroupDescribeRequestData, DeleteGroupsRequestData,
+        DescribeGroupsRequestData, DescribeShareGroupOffsetsRequestData,
+        DescribeTransactionsRequestData, OffsetFetchRequestData, ShareGroupDescribeRequestData,
     },
-    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 /// From this version OffsetFetch names several groups.
@@ -34,7 +33,7 @@ pub(crate) enum Route {
 
 /// The position of each group in a request.
 #[derive(Debug, Default)]
-pub(crate) struct Order(SortedMap<String, usize>);
+pub(crate) struct Order(BTreeMap<String, usize>);
 
 pub(super) fn route_group(request: &mut RequestBody, version: i16, partitions: i32) -> Route {
     let any = |group: &KafkaString| Route::One(partition_for(group.as_str(), partitions));
@@ -177,7 +176,7 @@ pub(super) fn route_transaction(request: &mut RequestBody, version: i16, partiti
 
 /// Takes the ids without repeats: Kafka deletes and reports each group once.
 fn distinct(ids: &mut Vec<KafkaString>) -> Vec<KafkaString> {
-    let mut seen = SortedSet::new();
+    let mut seen = BTreeSet::new();
     ids.retain(|id| seen.insert(id.as_str().to_owned()));
     take(ids)
 }
@@ -189,7 +188,7 @@ fn split<T>(
     part: impl Fn(Vec<T>) -> RequestBody,
 ) -> Route {
     let mut order = Order::default();
-    let mut parts: SortedMap<i32, Vec<T>> = SortedMap::new();
+    let mut parts: BTreeMap<i32, Vec<T>> = BTreeMap::new();
     for (position, group) in groups.into_iter().enumerate() {
         let id = id(&group).as_str();
         order.0.entry(id.to_owned()).or_insert(position);
@@ -282,6 +281,6 @@ impl Order {
     }
 
     fn sort<T>(&self, groups: &mut [T], id: fn(&T) -> &KafkaString) {
-        groups.stable_sort_by_key(|group| self.0.get(id(group).as_str()).copied());
+        groups.sort_by_key(|group| self.0.get(id(group).as_str()).copied());
     }
 }

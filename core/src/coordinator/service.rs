@@ -1,6 +1,10 @@
 //! The broker's interface to a coordinator: routes each request to its shards and collects their responses.
 
-use std::{collections::VecDeque, ops::Range, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+    sync::Arc,
+};
 
 use super::{
     VerificationGuard,
@@ -18,7 +22,6 @@ use crate::{
     replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::SlotId,
     request::{Call, RequestContext},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -58,8 +61,8 @@ pub(crate) type GroupCoordinator = Coordinator<GroupShard>;
 pub(crate) struct Coordinator<S: Shard> {
     pub(super) runtime: Runtime<S>,
     /// A connection executes one coordinator request at a time.
-    pending: SortedMap<ConnectionId, Pending>,
-    parts: SortedMap<ReplyToken, Part>,
+    pending: BTreeMap<ConnectionId, Pending>,
+    parts: BTreeMap<ReplyToken, Part>,
     next_token: u64,
     /// Responses that needed no shard.
     ready: VecDeque<(Call, ResponseBody)>,
@@ -105,8 +108,8 @@ impl<S: Shard> Coordinator<S> {
     pub(super) fn with_config(config: Config) -> Self {
         Self {
             runtime: Runtime::new(config),
-            pending: SortedMap::new(),
-            parts: SortedMap::new(),
+            pending: BTreeMap::new(),
+            parts: BTreeMap::new(),
             next_token: 0,
             ready: VecDeque::new(),
         }

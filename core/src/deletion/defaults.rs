@@ -1,6 +1,6 @@
 //! The broker settings that decide what is kept or acknowledged. While brokers differ in one, the value that keeps more applies.
 
-use std::sync::LazyLock;
+use std::{collections::BTreeMap, sync::LazyLock};
 
 use crate::{
     config::{
@@ -10,7 +10,6 @@ use crate::{
     controller::{Capability, image::MetadataImage},
     ids::NodeId,
     protocol::health::{Condition, ConditionKind},
-    sorted::{SortedMap, StableSort},
 };
 
 /// A setting in which brokers may differ.
@@ -28,7 +27,7 @@ const DELETE_TOPICS: Setting =
 static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
     let keys = topic_keys().iter().chain(broker_keys());
     let mut settings = Vec::from_iter(keys.filter_map(Setting::of));
-    settings.stable_sort_by_key(|setting| setting.name);
+    settings.sort_by_key(|setting| setting.name);
     settings
 });
 
@@ -143,7 +142,7 @@ pub(crate) struct Defaults {
     node_id: NodeId,
     own: OverrideMap,
     /// Below feature level 6 the metadata has no defaults, and heartbeat responses relay them.
-    relayed: SortedMap<NodeId, OverrideMap>,
+    relayed: BTreeMap<NodeId, OverrideMap>,
     is_complete: bool,
     conditions: Vec<Condition>,
 }
@@ -155,7 +154,7 @@ impl Defaults {
         Self {
             node_id,
             own: names.filter_map(set).collect(),
-            relayed: SortedMap::new(),
+            relayed: BTreeMap::new(),
             is_complete: true,
             conditions: Vec::new(),
         }
@@ -167,7 +166,7 @@ impl Defaults {
     }
 
     /// Returns whether any changed. A new controller has yet to hear from some brokers, so their earlier values stay.
-    pub(crate) fn on_relayed(&mut self, relayed: SortedMap<NodeId, OverrideMap>) -> bool {
+    pub(crate) fn on_relayed(&mut self, relayed: BTreeMap<NodeId, OverrideMap>) -> bool {
         let is_known = |(id, values)| self.relayed.get(id) == Some(values);
         let has_changed = !relayed.iter().all(is_known);
         self.relayed.extend(relayed);
@@ -207,7 +206,7 @@ impl Defaults {
             return agreed;
         }
         for &setting in &*SETTINGS {
-            let mut by_value: SortedMap<i64, Vec<String>> = SortedMap::new();
+            let mut by_value: BTreeMap<i64, Vec<String>> = BTreeMap::new();
             for (id, layers) in &layers {
                 if let Some(value) = setting.value(layers) {
                     by_value.entry(value).or_default().push(id.to_string());
@@ -236,7 +235,7 @@ impl Defaults {
 
 fn describe(
     setting: Setting,
-    by_value: &SortedMap<i64, Vec<String>>,
+    by_value: &BTreeMap<i64, Vec<String>>,
     merged: Option<i64>,
 ) -> Condition {
     let shown = |value| match setting.rule.text(value) {

@@ -12,7 +12,10 @@
 //! The caller submits the reads with [`Proof::read`], and passes every result of the store to [`Proof::on_result`]. It calls
 //! [`Proof::on_timeout`] at the deadline.
 
-use std::{collections::VecDeque, ops::Range};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+};
 
 use bytes::Bytes;
 
@@ -27,7 +30,6 @@ use crate::{
         format::{BlockEntry, INDEX_RANGE, Index},
         keys::ObjectName,
     },
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -118,7 +120,7 @@ pub(crate) struct Proof {
     invalid_indexes: Vec<u32>,
     unread: VecDeque<Read>,
     /// By the id of the request.
-    reading: SortedMap<u64, Read>,
+    reading: BTreeMap<u64, Read>,
     /// No read starts until then, since the store may have asked for fewer requests.
     paused_until: Option<Instant>,
     has_store_failed: bool,
@@ -138,7 +140,7 @@ impl Proof {
             index: None,
             invalid_indexes: Vec::new(),
             unread: VecDeque::from([Read::of(Object::Index)]),
-            reading: SortedMap::new(),
+            reading: BTreeMap::new(),
             paused_until: None,
             has_store_failed: false,
             original: None,
@@ -338,8 +340,9 @@ fn matches(block: &BlockEntry, chunk: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
-    use crate::sorted::SortedSet;
 
     /// Returns the verdict after the index was read with a flipped bit at each position, or intact for `None`.
     fn verdict_after(flips: &[Option<usize>]) -> Option<Verdict> {
@@ -369,7 +372,7 @@ mod tests {
         let id = store.poll_request().unwrap().id;
         proof.on_result(now, id, &Ok(index.encode()));
         let mut pauses = Vec::new();
-        let mut keys = SortedSet::new();
+        let mut keys = BTreeSet::new();
         while proof.verdict().is_none() {
             assert!(proof.read(&mut store, PlantedSet::NONE));
             let request = store.poll_request().unwrap();

@@ -333,7 +333,7 @@ fn value_that_keeps_more_applies() {
             "{name}={value}"
         );
         assert!(!config.cleanup_policy.compact && !config.unclean_leader_election_enable);
-        assert!(config.flushes_before_answer() && config.retention_bytes.is_none());
+        assert!(config.is_durable() && config.retention_bytes.is_none());
     }
 }
 

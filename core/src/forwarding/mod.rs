@@ -21,7 +21,3 @@ pub use self::{
     envelope::{ENVELOPE, ForwardOutcome, Forwarded, answer, open_answer, refuse, seal, unseal},
     principal::{Principal, PrincipalFault},
 };
-
-// Released names.
-#[doc(hidden)]
-pub use self::ForwardOutcome as Answered;

@@ -8,7 +8,7 @@
 //! | expired | SaslHandshake | closed |
 //! | failed | nothing: the error is sent after a delay, then the connection is closed | |
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use rand_chacha::ChaCha12Rng;
@@ -31,7 +31,6 @@ use crate::{
         Exchange, ListenerSecurity, Mechanism, Progress, Rejection, TokenVerifier,
         UNAUTHENTICATED_FRAME_BYTES_MAX, generator,
     },
-    sorted::SortedMap,
     storage::Frame,
     time::Instant,
 };
@@ -59,7 +58,7 @@ pub(crate) struct Authenticator {
     listeners: Vec<ListenerSecurity>,
     pub(crate) stored: StoredAccess,
     rng: ChaCha12Rng,
-    failures: SortedMap<(Instant, ConnectionId), Option<(Call, ResponseBody)>>,
+    failures: BTreeMap<(Instant, ConnectionId), Option<(Call, ResponseBody)>>,
 }
 
 impl Authenticator {
@@ -72,7 +71,7 @@ impl Authenticator {
             stored: StoredAccess::new(fixed, &listeners),
             listeners,
             rng: generator(seed, "server nonces"),
-            failures: SortedMap::new(),
+            failures: BTreeMap::new(),
         }
     }
 

@@ -1,6 +1,8 @@
 //! DeleteRecords: advances log start offsets. The response waits until they are durable and every live replica has followed, so
 //! that the next leader cannot bring deleted records back.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
     ids::Offset,
@@ -13,7 +15,6 @@ use crate::{
         },
     },
     replication::{Partition, SlotId, Tiers},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -40,9 +41,9 @@ struct ResultIndex {
 /// Requests that wait for a new log start offset to be durable and replicated.
 #[derive(Debug, Default)]
 pub(super) struct PendingDeletes {
-    pending: SortedMap<u64, Pending>,
-    by_slot: SortedMap<SlotId, Vec<(Offset, ResultIndex)>>,
-    deadlines: SortedSet<(Instant, u64)>,
+    pending: BTreeMap<u64, Pending>,
+    by_slot: BTreeMap<SlotId, Vec<(Offset, ResultIndex)>>,
+    deadlines: BTreeSet<(Instant, u64)>,
     next: u64,
 }
 
@@ -165,7 +166,7 @@ fn check(
     if partition.leader_epoch().is_none() {
         return Err(super::unavailable(partition));
     }
-    if !partition.settings().log.delete || partition.is_mirror() {
+    if !partition.settings().log.cleanup_policy.delete || partition.is_mirror() {
         return Err(ErrorCode::PolicyViolation);
     }
     let high_watermark = partition.high_watermark();

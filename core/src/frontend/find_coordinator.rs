@@ -3,6 +3,8 @@
 //! Kafka rejects the request that triggers the creation, and clients then back off for up to a second. Here it waits for the
 //! topic instead.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Call, Frontend, RequestContext, Services, metadata::text};
 use crate::{
     cluster::{Cluster, ReplyTo},
@@ -26,7 +28,6 @@ use crate::{
     },
     registry,
     share::ShareKey,
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -43,10 +44,10 @@ const WARNING_INTERVAL_MS: u64 = 60_000;
 /// Requests that wait for an internal topic.
 #[derive(Debug, Default)]
 pub(super) struct CoordinatorLookups {
-    waiting: SortedMap<ConnectionId, Lookup>,
+    waiting: BTreeMap<ConnectionId, Lookup>,
     deadline: Option<Instant>,
     /// Internal topics with a CreateTopics request in flight.
-    creating: SortedSet<String>,
+    creating: BTreeSet<String>,
     warned_at: Option<Instant>,
 }
 

@@ -1,6 +1,6 @@
 //! ListOffsets: looks up the earliest offset, the latest offset, or an offset by timestamp.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
@@ -19,7 +19,6 @@ use crate::{
     },
     replication::{FetchRejection, Partition, SlotId, Tiers},
     request::RequestContext,
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -69,8 +68,8 @@ struct Lookup {
 /// All look-ups that wait for the disk.
 #[derive(Debug, Default)]
 pub(super) struct PendingLookups {
-    pending: SortedMap<u64, Pending>,
-    lookups: SortedMap<ReadId, Lookup>,
+    pending: BTreeMap<u64, Pending>,
+    lookups: BTreeMap<ReadId, Lookup>,
     next_request: u64,
     next_lookup: u64,
     /// The searches by timestamp that have not started, by request, each with the time when it became due.
@@ -189,8 +188,8 @@ fn start_searches(frontend: &mut Frontend, services: &mut Services<'_>, mut sear
 }
 
 /// Returns the partitions that a request names more than once.
-fn repeated_partitions(topics: &[ListOffsetsTopic]) -> SortedSet<(i32, &str)> {
-    let mut seen = SortedSet::new();
+fn repeated_partitions(topics: &[ListOffsetsTopic]) -> BTreeSet<(i32, &str)> {
+    let mut seen = BTreeSet::new();
     let named = topics.iter().flat_map(|topic| {
         let (name, partitions) = (topic.name.as_str(), topic.partitions.iter());
         partitions.map(move |partition| (partition.partition_index, name))

@@ -2,7 +2,11 @@
 //!
 //! Each gets a connection id of its own from the dialled range, which no accepted connection uses.
 
-use std::{collections::VecDeque, net::Ipv4Addr, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::Ipv4Addr,
+    sync::Arc,
+};
 
 use super::{Call, Decoded, Frontend, RequestContext, RequestToken, Services, Step, markers};
 use crate::{
@@ -10,7 +14,6 @@ use crate::{
     ids::ConnectionId,
     protocol::{ClientId, ResponseBody, messages::CreatableTopic},
     replication::AckToken,
-    sorted::SortedMap,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +26,7 @@ pub(super) enum LocalCaller {
 
 #[derive(Debug, Default)]
 pub(super) struct LocalCalls {
-    callers: SortedMap<ConnectionId, LocalCaller>,
+    callers: BTreeMap<ConnectionId, LocalCaller>,
     last: u64,
     responses: VecDeque<(CallId, ResponseBody)>,
 }

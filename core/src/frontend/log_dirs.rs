@@ -1,5 +1,7 @@
 //! DescribeLogDirs: the size of each replica on this broker.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Call, Frontend, Services, metadata::text};
 use crate::{
     config::broker_keys,
@@ -15,7 +17,6 @@ use crate::{
         private::Carrier,
     },
     replication::{Partition, PartitionState, Partitions, SlotId, Tiers},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -28,9 +29,9 @@ pub(crate) struct VolumeSize {
 /// The requests that wait for the sizes of closed logs: one of a connection at most.
 #[derive(Debug, Default)]
 pub(super) struct PendingDescriptions {
-    waiting: SortedMap<ConnectionId, (Call, DescribeLogDirsRequestData)>,
+    waiting: BTreeMap<ConnectionId, (Call, DescribeLogDirsRequestData)>,
     /// Their sizes are known. Each response may list every partition, so a turn builds only one.
-    ready: SortedMap<ConnectionId, (Call, DescribeLogDirsRequestData)>,
+    ready: BTreeMap<ConnectionId, (Call, DescribeLogDirsRequestData)>,
 }
 
 impl PendingDescriptions {
@@ -63,7 +64,7 @@ pub(super) fn resume_next(frontend: &mut Frontend, services: &mut Services<'_>) 
 pub(super) fn slots_to_open(
     partitions: &Partitions,
     request: &DescribeLogDirsRequestData,
-) -> SortedSet<SlotId> {
+) -> BTreeSet<SlotId> {
     let must_open =
         |it: &Partition| it.state() == PartitionState::Opening || Tiers::of(it).is_tiered();
     let mut slots = slots(partitions, request);
@@ -72,7 +73,7 @@ pub(super) fn slots_to_open(
 }
 
 /// Returns the local replicas that a request names; null names all.
-fn slots(partitions: &Partitions, request: &DescribeLogDirsRequestData) -> SortedSet<SlotId> {
+fn slots(partitions: &Partitions, request: &DescribeLogDirsRequestData) -> BTreeSet<SlotId> {
     let Some(topics) = &request.topics else {
         return partitions.iter().map(|(slot, _)| slot).collect();
     };
@@ -92,7 +93,7 @@ pub(super) fn execute(
     call: Call,
     request: DescribeLogDirsRequestData,
 ) {
-    let mut topics: SortedMap<&str, Vec<DescribeLogDirsPartition>> = SortedMap::new();
+    let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     let mut must_wait = false;
     for slot in slots(services.partitions, &request) {
         let Some(replica) = services.partitions.get(slot) else {

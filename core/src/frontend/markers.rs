@@ -1,5 +1,7 @@
 //! WriteTxnMarkers: appends commit and abort markers, and responds once they are replicated.
 
+use std::collections::BTreeMap;
+
 use super::{
     Call, Frontend, RequestContext, Services, TopicRef, local::LocalCaller, produce::ProduceError,
 };
@@ -20,7 +22,6 @@ use crate::{
         },
     },
     replication::{AckToken, Acknowledged, Acks, AppendFailure, SequencedBatch},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -39,7 +40,7 @@ struct Pending {
 /// Requests in arrival order, which is also the order of their deadlines.
 #[derive(Debug, Default)]
 pub(super) struct PendingMarkers {
-    pending: SortedMap<u64, Pending>,
+    pending: BTreeMap<u64, Pending>,
     count: u64,
 }
 

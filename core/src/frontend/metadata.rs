@@ -1,6 +1,9 @@
 //! Metadata: brokers, topics, partitions and their leaders; creates missing topics where that is allowed.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{Call, Frontend, RequestContext, Services, quotas};
 pub(super) use crate::protocol::text;
@@ -20,7 +23,6 @@ use crate::{
             MetadataResponseTopic,
         },
     },
-    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 /// Operations on a topic that a client may do without an authorizer: all that Kafka knows for topics (KIP-430).
@@ -53,7 +55,7 @@ pub(super) fn execute(
     }
     quotas::mutations::limit_auto_creation(frontend, services, call, context, &mut missing);
     if missing.is_empty() {
-        return respond(frontend, services, call, &request, &SortedMap::new());
+        return respond(frontend, services, call, &request, &BTreeMap::new());
     }
     let now = services.now;
     let reply_to = ReplyTo::Metadata(Box::new((call, request)));
@@ -75,7 +77,7 @@ pub(super) fn respond(
     services: &mut Services<'_>,
     call: Call,
     request: &MetadataRequestData,
-    rejected: &SortedMap<String, ErrorCode>,
+    rejected: &BTreeMap<String, ErrorCode>,
 ) {
     let listener = frontend.listener_name(call.token.connection);
     let cluster = &*services.cluster;
@@ -108,7 +110,7 @@ pub(super) fn respond(
             .collect(),
         Wanted::These(topics) => {
             // As in Kafka, a repeated topic is described once. The name is ignored if there is an id.
-            let mut seen = SortedSet::new();
+            let mut seen = BTreeSet::new();
             let is_new = |topic: &&MetadataRequestTopic| {
                 let id = Uuid::from(topic.topic_id);
                 let name = topic.name.as_ref().filter(|_| id == Uuid::ZERO);
@@ -158,7 +160,7 @@ fn missing_topics(cluster: &Cluster, call: Call, request: &MetadataRequestData) 
         .map(|name| name.as_str().to_owned())
         .filter(|name| cluster.image().topic(name).is_none())
         .collect();
-    missing.stable_sort();
+    missing.sort();
     missing.dedup();
     missing
 }
@@ -168,14 +170,14 @@ struct View<'a> {
     cluster: &'a Cluster,
     version: i16,
     /// The live brokers that have the listener.
-    reachable: SortedSet<NodeId>,
+    reachable: BTreeSet<NodeId>,
 }
 
 impl View<'_> {
     fn topic_response(
         &self,
         wanted: &MetadataRequestTopic,
-        rejected: &SortedMap<String, ErrorCode>,
+        rejected: &BTreeMap<String, ErrorCode>,
     ) -> MetadataResponseTopic {
         let image = self.cluster.image();
         let id = Uuid::from(wanted.topic_id);

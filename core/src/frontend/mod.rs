@@ -87,10 +87,6 @@ use self::{
 pub use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
 
-// Released names.
-#[doc(hidden)]
-pub use self::CheckedFrame as CompressedProduce;
-
 /// All connections and their requests in progress.
 #[derive(Debug)]
 pub(crate) struct Frontend {

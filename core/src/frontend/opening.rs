@@ -1,25 +1,22 @@
 //! Requests that wait for logs to open: a log is opened by its first use.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Call, Decoded, Frontend, Services, Step, TopicRef};
-use crate::{
-    ids::ConnectionId,
-    protocol::RequestBody,
-    replication::SlotId,
-    sorted::{SortedMap, SortedSet},
-};
+use crate::{ids::ConnectionId, protocol::RequestBody, replication::SlotId};
 
 #[derive(Debug)]
 struct Waiting {
     request: Decoded,
     /// The logs that it still waits for.
-    opening: SortedSet<SlotId>,
+    opening: BTreeSet<SlotId>,
 }
 
 /// Requests that wait for logs to open: one of a connection at most, since nothing starts behind it.
 #[derive(Debug, Default)]
 pub(super) struct OpeningRequests {
-    waiting: SortedMap<ConnectionId, Waiting>,
-    by_slot: SortedMap<SlotId, SortedSet<ConnectionId>>,
+    waiting: BTreeMap<ConnectionId, Waiting>,
+    by_slot: BTreeMap<SlotId, BTreeSet<ConnectionId>>,
 }
 
 impl OpeningRequests {
@@ -47,8 +44,8 @@ pub(super) fn is_acks_zero(body: &RequestBody) -> bool {
 
 impl Frontend {
     /// Starts to open the logs that a request needs, and returns those that are not open yet.
-    pub(super) fn open_logs(services: &mut Services<'_>, request: &Decoded) -> SortedSet<SlotId> {
-        let mut opening = SortedSet::new();
+    pub(super) fn open_logs(services: &mut Services<'_>, request: &Decoded) -> BTreeSet<SlotId> {
+        let mut opening = BTreeSet::new();
         named_slots(services, request.call, &request.body, |services, slot| {
             let (partitions, mut context) = services.partitions();
             if partitions.open(&mut context, slot) {
@@ -59,7 +56,7 @@ impl Frontend {
     }
 
     #[cold]
-    pub(super) fn wait_for_logs(&mut self, mut request: Decoded, opening: SortedSet<SlotId>) {
+    pub(super) fn wait_for_logs(&mut self, mut request: Decoded, opening: BTreeSet<SlotId>) {
         // A later Produce of the connection would otherwise overtake this one.
         let token = request.call.token;
         self.connections.hold(token, true);

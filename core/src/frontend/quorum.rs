@@ -1,7 +1,7 @@
 //! Handles Raft requests and envelopes on controller listeners. The metadata log responds to a Raft request once the state behind
 //! the response is durable, or once a parked fetch has an update.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::{Call, Decoded, Frontend, RequestContext, RequestToken, Services, Step};
 use crate::{
@@ -16,14 +16,13 @@ use crate::{
         private::MajorityTime,
     },
     raft::{Endpoint, PeerReply, PeerRequest, PeerTicket, wire::PeerCall},
-    sorted::SortedMap,
     storage::Frame,
 };
 
 /// Raft requests that await their response.
 #[derive(Debug, Default)]
 pub(super) struct PeerRequests {
-    in_flight: SortedMap<PeerTicket, (RequestToken, PeerCall)>,
+    in_flight: BTreeMap<PeerTicket, (RequestToken, PeerCall)>,
     new: VecDeque<(PeerTicket, PeerRequest, PeerCall)>,
     next: u64,
 }

@@ -1,6 +1,6 @@
 //! Turns the controller's results into responses to clients.
 
-use std::convert::identity;
+use std::{collections::BTreeMap, convert::identity};
 
 use super::{Frontend, Services, alter_configs, find_coordinator, metadata, quotas::mutations};
 use crate::{
@@ -11,7 +11,6 @@ use crate::{
         image::MetadataImage,
     },
     protocol::{ErrorCode, ResponseBody, messages::CreateTopicsResponseData},
-    sorted::SortedMap,
 };
 
 impl Frontend {
@@ -47,7 +46,7 @@ impl Frontend {
                         );
                         denied(services.cluster.image(), &response)
                     }
-                    _ => SortedMap::new(),
+                    _ => BTreeMap::new(),
                 };
                 return metadata::respond(self, services, call, &request, &rejected);
             }
@@ -79,7 +78,7 @@ impl Frontend {
 fn denied(
     image: &MetadataImage,
     response: &CreateTopicsResponseData,
-) -> SortedMap<String, ErrorCode> {
+) -> BTreeMap<String, ErrorCode> {
     let topics = response.topics.iter();
     topics
         .filter_map(|topic| {

@@ -1,6 +1,6 @@
 //! Gives request handlers access to the broker's other components, and resolves topic names and ids.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::{
     cluster::{Cluster, Tracked},
@@ -12,7 +12,6 @@ use crate::{
     planted::PlantedSet,
     protocol::{ErrorCode, KafkaString, KafkaUuid, NodeEndpoint},
     replication::{Context, Partition, PartitionState, Partitions, SlotId, TopicSlots},
-    sorted::SortedSet,
     storage::StorageQueue,
     time::Now,
 };
@@ -94,7 +93,7 @@ impl Services<'_> {
     }
 
     /// Returns the endpoints of live brokers for a listener (KIP-951).
-    pub(crate) fn endpoints(&self, listener: &str, nodes: &SortedSet<NodeId>) -> Vec<NodeEndpoint> {
+    pub(crate) fn endpoints(&self, listener: &str, nodes: &BTreeSet<NodeId>) -> Vec<NodeEndpoint> {
         if nodes.is_empty() {
             return Vec::new();
         }

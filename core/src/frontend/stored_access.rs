@@ -16,6 +16,8 @@
 //! A login is *unconfirmed* until the metadata is known to have been current after it. Its request to change the cluster waits,
 //! because the controller trusts a forwarded principal.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Decoded, Frontend, RequestToken, Services, Step, authentication};
 use crate::{
     acl::Authorizer,
@@ -26,7 +28,6 @@ use crate::{
     protocol::{ApiKey, Listener},
     raft::{Freshness, Raft},
     security::{Credential, ListenerSecurity, Mechanism, Scram},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -66,12 +67,12 @@ pub(crate) struct StoredAccess {
     is_used: bool,
     staleness_ms_max: u64,
     freshness: Freshness,
-    logins: SortedMap<ConnectionId, Login>,
+    logins: BTreeMap<ConnectionId, Login>,
     /// The keys of `logins` by user, so that a change costs nothing for the connections of others.
-    connections: SortedMap<String, SortedSet<ConnectionId>>,
-    unconfirmed: SortedMap<ConnectionId, Unconfirmed>,
+    connections: BTreeMap<String, BTreeSet<ConnectionId>>,
+    unconfirmed: BTreeMap<ConnectionId, Unconfirmed>,
     /// The logins whose credential may have changed since their last check.
-    unchecked: SortedSet<ConnectionId>,
+    unchecked: BTreeSet<ConnectionId>,
 }
 
 impl StoredAccess {
@@ -83,10 +84,10 @@ impl StoredAccess {
                 || mechanisms.any(|it| matches!(it, Mechanism::Scram(_))),
             staleness_ms_max: limit.expect("the setting has a default").cast_unsigned(),
             freshness: Freshness::default(),
-            logins: SortedMap::new(),
-            connections: SortedMap::new(),
-            unconfirmed: SortedMap::new(),
-            unchecked: SortedSet::new(),
+            logins: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            unconfirmed: BTreeMap::new(),
+            unchecked: BTreeSet::new(),
         }
     }
 

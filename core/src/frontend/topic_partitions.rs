@@ -1,5 +1,7 @@
 //! DescribeTopicPartitions: partitions with their eligible leader replicas, one page at a time (KIP-966).
 
+use std::collections::BTreeSet;
+
 use super::{
     Call, Frontend, RequestContext, Services,
     metadata::{TOPIC_OPERATIONS, text},
@@ -22,7 +24,6 @@ use crate::{
             },
         },
     },
-    sorted::SortedSet,
 };
 
 /// Describes the requested topics, or all if none is named, in name order from the cursor on.
@@ -33,7 +34,7 @@ pub(super) fn execute(
     context: &RequestContext,
     request: &DescribeTopicPartitionsRequestData,
 ) {
-    let names: SortedSet<&str> = request
+    let names: BTreeSet<&str> = request
         .topics
         .iter()
         .map(|topic| topic.name.as_str())
@@ -94,7 +95,7 @@ pub(super) fn execute(
 struct Page<'a> {
     image: &'a MetadataImage,
     /// The unfenced brokers that have the client's listener.
-    reachable: SortedSet<NodeId>,
+    reachable: BTreeSet<NodeId>,
     start: (&'a str, i32),
     limit: i64,
 }

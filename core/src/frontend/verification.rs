@@ -3,7 +3,7 @@
 //! Without this, a write that arrives after its marker opens a transaction that no coordinator ends. With v2 requests the
 //! same call adds the partition. The connection starts nothing else meanwhile, which keeps batches in order.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Call, CheckedFrame, Frontend, RequestContext, Services, TopicRef, produce};
 use crate::{
@@ -21,7 +21,6 @@ use crate::{
         messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction,
     },
     replication::{Partition, SlotId},
-    sorted::{SortedMap, SortedSet},
 };
 
 /// The first versions that use transactions v2. The version before each is the first to know TRANSACTION_ABORTABLE.
@@ -35,7 +34,7 @@ const ROUNDS_MAX: u8 = 3;
 pub(super) struct Verified {
     producer: (i64, i16),
     is_v2: bool,
-    partitions: SortedMap<SlotId, Result<VerificationGuard, ErrorCode>>,
+    partitions: BTreeMap<SlotId, Result<VerificationGuard, ErrorCode>>,
 }
 
 impl Verified {
@@ -84,7 +83,7 @@ struct Write {
     transactional_id: KafkaString,
     knows_abortable: bool,
     /// The partitions of the current round.
-    slots: SortedSet<SlotId>,
+    slots: BTreeSet<SlotId>,
     verified: Verified,
     rounds: u8,
 }
@@ -92,7 +91,7 @@ struct Write {
 /// Requests that wait for a coordinator; at most one per connection.
 #[derive(Debug, Default)]
 pub(super) struct Verifications {
-    waiting: SortedMap<ConnectionId, Write>,
+    waiting: BTreeMap<ConnectionId, Write>,
     outbox: VecDeque<Verification>,
 }
 
@@ -132,7 +131,7 @@ pub(super) fn execute(
     let verified = Verified {
         producer,
         is_v2: call.version >= v2_since,
-        partitions: SortedMap::new(),
+        partitions: BTreeMap::new(),
     };
     let write = Write {
         call,
@@ -165,8 +164,8 @@ fn transactional_batches(
     services: &Services<'_>,
     call: Call,
     request: &ProduceRequest,
-) -> ((i64, i16), SortedSet<SlotId>) {
-    let (mut producer, mut slots) = (None, SortedSet::new());
+) -> ((i64, i16), BTreeSet<SlotId>) {
+    let (mut producer, mut slots) = (None, BTreeSet::new());
     for topic in request
         .topics
         .iter()
@@ -192,7 +191,7 @@ fn transactional_batches(
 /// Starts a round for the partitions that need one, or executes the request.
 fn advance(frontend: &mut Frontend, services: &mut Services<'_>, mut write: Write) {
     let (producer_id, producer_epoch) = write.verified.producer;
-    let mut partitions = SortedSet::new();
+    let mut partitions = BTreeSet::new();
     for slot in std::mem::take(&mut write.slots) {
         if write.rounds < ROUNDS_MAX
             && let Some(partition) = services.partitions.get(slot)

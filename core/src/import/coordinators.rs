@@ -1,5 +1,7 @@
 //! Verifies that Seedlog's coordinators can load the records of Kafka's internal topics, and converts the state of share groups.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     Findings, ImportError,
     findings::Difference,
@@ -11,7 +13,6 @@ use crate::{
     controller::decide::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC},
     coordinator::{KafkaShareState, Reader, decode_internal_record},
     ids::TopicPartition,
-    sorted::{SortedMap, SortedSet},
 };
 
 const STREAMS_GROUP: i16 = 17;
@@ -19,9 +20,9 @@ const STREAMS_GROUP: i16 = 17;
 /// What the records of the internal topics mean for the import.
 #[derive(Debug, Default)]
 pub(super) struct Coordinators {
-    streams_groups: SortedSet<String>,
+    streams_groups: BTreeSet<String>,
     /// By partition of `__share_group_state`.
-    share_state: SortedMap<i32, KafkaShareState>,
+    share_state: BTreeMap<i32, KafkaShareState>,
 }
 
 impl Coordinators {

@@ -1,12 +1,11 @@
 //! What an import needs from the file system. Paths are relative to Kafka's log directory, which is the empty path.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::ImportError;
-use crate::{
-    sorted::SortedMap,
-    storage::{DirEntry, EntryKind, FaultKind, LinkCounts, StorageFault},
-};
+use crate::storage::{DirEntry, EntryKind, FaultKind, LinkCounts, StorageFault};
 
 /// No checkpoint, producer snapshot or properties file of Kafka is larger.
 const SMALL_FILE_BYTES_MAX: u64 = 64 << 20;
@@ -56,7 +55,7 @@ pub trait Disk {
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     dir: String,
-    entries: SortedMap<String, EntryKind>,
+    entries: BTreeMap<String, EntryKind>,
 }
 
 impl Listing {

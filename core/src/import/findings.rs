@@ -1,11 +1,13 @@
 //! What an import tells the operator.
 
-use std::fmt;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use super::disk::Disk;
 use crate::{
     config::{StaticConfig, broker_keys},
-    sorted::{SortedMap, SortedSet},
     storage::StorageFault,
 };
 
@@ -93,10 +95,10 @@ impl Difference {
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     allowed: String,
-    problems: SortedSet<String>,
-    differences: SortedMap<Difference, SortedSet<String>>,
-    unresolved: SortedSet<String>,
-    notes: SortedSet<String>,
+    problems: BTreeSet<String>,
+    differences: BTreeMap<Difference, BTreeSet<String>>,
+    unresolved: BTreeSet<String>,
+    notes: BTreeSet<String>,
 }
 
 impl Findings {
@@ -165,7 +167,7 @@ impl Findings {
     }
 }
 
-fn shortened(lines: SortedSet<String>) -> Vec<String> {
+fn shortened(lines: BTreeSet<String>) -> Vec<String> {
     let more = lines.len().saturating_sub(LINES_MAX);
     let last = (more > 0).then(|| format!("and {more} more"));
     lines.into_iter().take(LINES_MAX).chain(last).collect()

@@ -1,5 +1,7 @@
 //! The files that Kafka has left in a log directory, before and after an import.
 
+use std::collections::BTreeSet;
+
 use super::{
     DATA_DIR, ImportError,
     disk::{Change, Disk, Listing, perform},
@@ -13,7 +15,6 @@ use crate::{
         },
         names::{self, METADATA_LOG},
     },
-    sorted::SortedSet,
 };
 
 pub(super) const QUORUM_STATE: &str = "quorum-state";
@@ -142,7 +143,7 @@ impl KafkaFiles {
             return Ok(false);
         }
 
-        let mut known = SortedSet::new();
+        let mut known = BTreeSet::new();
         for (name, _) in imported.files().filter(|it| it.0.starts_with(MARKER)) {
             let content = imported.content(disk, name)?;
             let content = String::from_utf8_lossy(&content);

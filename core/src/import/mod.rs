@@ -45,7 +45,6 @@ use crate::{
         names::METADATA_LOG,
     },
     raft::{StoredLog, Voter},
-    sorted::SortedMap,
     storage::{FilePath, LogDirId},
     time::Timestamp,
 };
@@ -109,7 +108,7 @@ impl Import {
         let volume = Volume::read(disk, &root, &metadata)?;
         let partitions = volume.survey(disk, (&image, target), &mut progress, &mut findings)?;
         volume.report_strays(&kafka_files, &mut findings);
-        let mut epochs = SortedMap::new();
+        let mut epochs = BTreeMap::new();
         for partition in &partitions {
             let known = partition.known();
             epochs.insert(

@@ -1,11 +1,12 @@
 //! The batches that Seedlog cannot store as Kafka did. A segment with one of them is copied, never shared.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use crate::{
     batch::{Batch, BatchHeader},
     ids::{Epoch, Offset},
-    sorted::SortedSet,
 };
 
 /// The changes to the batches of one log.
@@ -20,7 +21,7 @@ pub(super) struct Rewrites {
     /// No batch from this offset on gets another epoch.
     unchanged_from: Offset,
     /// The base offsets of the batches that lose their records.
-    emptied: SortedSet<Offset>,
+    emptied: BTreeSet<Offset>,
 }
 
 impl Rewrites {

@@ -1,6 +1,6 @@
 //! Finds the segments that Kafka would load from a directory, and reads their batches.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::{Buf as _, Bytes};
 
@@ -12,7 +12,6 @@ use crate::{
     batch::{Batch, BatchBuilder, BatchHeader, Compression, NewRecord},
     ids::Offset,
     log::{import::is_intact, segment_base},
-    sorted::SortedMap,
 };
 
 pub(super) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
@@ -69,7 +68,7 @@ pub(super) fn only_indexed(listing: &Listing) -> impl Iterator<Item = Offset> {
 
 /// Returns the offsets of each sealed segment that has no bytes, but a time index. One that compaction has emptied has neither.
 pub(super) fn emptied(listing: &Listing) -> Vec<Range<Offset>> {
-    let lengths = SortedMap::from_iter(listing.files());
+    let lengths = BTreeMap::from_iter(listing.files());
     let segments = (listing.files()).filter_map(|(name, len)| Some((segment_base(name)?, len)));
     let mut segments = Vec::from_iter(segments);
     segments.sort_unstable();
@@ -92,7 +91,7 @@ pub(super) fn live(disk: &mut dyn Disk, listing: &Listing) -> Result<Vec<Segment
             Some((base, Segment::whole(path, base, len)))
         })
     };
-    let mut segments = SortedMap::new();
+    let mut segments = BTreeMap::new();
     segments.extend(with_suffix(""));
 
     // A compacted segment is complete only once neither it nor an earlier one has a `.cleaned` file, be it an index.

@@ -2,7 +2,7 @@
 //!
 //! Kafka starts on a part of a volume without a word. Its metadata and its checkpoints say what the whole had.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Findings, ImportError, KafkaFiles, Progress, Target,
@@ -22,7 +22,6 @@ use crate::{
         files,
         names::{self, METADATA_LOG},
     },
-    sorted::SortedSet,
 };
 
 /// A killed Kafka may not have acted on metadata of this age. It is twice the interval of the checkpoint of high watermarks.
@@ -223,7 +222,7 @@ impl<'a> Volume<'a> {
     /// Names the directories that belong to none of Kafka's topics.
     pub(super) fn report_strays(&self, files: &KafkaFiles, findings: &mut Findings) {
         let state = &self.metadata.state;
-        let mut known = SortedSet::from([METADATA_LOG.to_owned()]);
+        let mut known = BTreeSet::from([METADATA_LOG.to_owned()]);
         for topic in state.topics.values() {
             let indexes = topic.partitions.keys();
             known.extend(indexes.map(|index| format!("{}-{index}", topic.name)));

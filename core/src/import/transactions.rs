@@ -14,6 +14,8 @@
 //! | None committed | Abort. So does an ongoing owner, since some of them may be its own. |
 //! | Any others, or none | Stop the import, unless the operator has chosen an outcome |
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     Findings, ImportError, Target,
     disk::Disk,
@@ -26,13 +28,12 @@ use crate::{
     controller::decide::TRANSACTIONS_TOPIC,
     coordinator::{LoggedState, LoggedTransaction, TransactionHistory},
     ids::Offset,
-    sorted::{SortedMap, SortedSet},
 };
 
 /// What each producer has written to a partition since its last marker.
 #[derive(Debug, Default)]
 pub(super) struct OpenTransactions {
-    producers: SortedMap<i64, Unmarked>,
+    producers: BTreeMap<i64, Unmarked>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -83,12 +84,12 @@ struct Owner<'a> {
 /// The transactional ids whose producers have unmarked batches.
 #[derive(Debug, Default)]
 struct Resolver {
-    ids: SortedMap<i64, String>,
-    coordinated: SortedMap<String, Coordinated>,
+    ids: BTreeMap<i64, String>,
+    coordinated: BTreeMap<String, Coordinated>,
     /// Whether the operator commits what the logs leave unresolved.
     choice: Option<bool>,
     /// The ids whose ongoing transaction must abort.
-    fenced: SortedSet<String>,
+    fenced: BTreeSet<String>,
 }
 
 /// Adds the missing markers to the partitions, and names the transactions whose outcome is unknown.
@@ -124,7 +125,7 @@ pub(super) fn resolve(
 impl Resolver {
     /// Reads the coordinators' logs again, now that it is known whose history to keep.
     fn read(disk: &mut dyn Disk, partitions: &[Partition]) -> Result<Self, ImportError> {
-        let mut open = SortedSet::new();
+        let mut open = BTreeSet::new();
         open.extend((partitions.iter()).flat_map(|it| it.open().producers.keys().copied()));
 
         let mut resolver = Self::default();

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use super::{
-    config::OpenHint,
+    open_hint::OpenHint,
     env::Env,
     epochs::Epochs,
     flush_set::{FlushSet, PendingFlush},

@@ -1,18 +1,19 @@
 //! The context that the log's components work in, and the table of their storage operations in flight.
 
+use std::collections::BTreeMap;
+
 use super::{
     Integrity,
-    config::LogConfig,
     event::LogEvent,
     recovery::Slot,
     segment::{FileKind, file_name},
     segments::{IndexWrite, Remover, Truncation},
 };
 use crate::{
+    config::LogConfig,
     event::Event,
     ids::{Offset, TopicPartition},
     planted::PlantedSet,
-    sorted::SortedMap,
     storage::{FileId, FileOp, FilePath, Owner, StorageQueue, WriteData},
     time::Now,
 };
@@ -80,7 +81,7 @@ pub(super) enum Pending {
 
 /// Operations in flight, by sequence number. Removing an entry abandons the operation: its completion is ignored.
 #[derive(Debug, Default)]
-pub(super) struct PendingOps(SortedMap<u64, Pending>);
+pub(super) struct PendingOps(BTreeMap<u64, Pending>);
 
 impl PendingOps {
     pub(super) fn take(&mut self, seq: u64) -> Option<Pending> {

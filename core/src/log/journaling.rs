@@ -155,7 +155,8 @@ impl Log {
     /// Returns whether the journal holds a sealed segment of a compacted log, which keeps the cleaner from it.
     pub(crate) fn journal_delays_compaction(&self) -> bool {
         let held = self.journal_tail().first_held().zip(self.segments().last());
-        self.config().compact && held.is_some_and(|(offset, active)| offset < active.base)
+        self.config().cleanup_policy.compact
+            && held.is_some_and(|(offset, active)| offset < active.base)
     }
 }
 

@@ -6,13 +6,13 @@ use super::{
     Integrity,
     append::Writer,
     cleaner::Cleaner,
-    config::{LogConfig, OpenHint},
     durability::Durability,
     env::{Env, Pending, PendingOps},
     epochs::Epochs,
     event::{LogContext, LogEvent, ReadError},
     flush_set::{FlushSet, PendingFlush},
     journaling::JournalTail,
+    open_hint::OpenHint,
     probe::LogState,
     producers::Producers,
     read::{Reader, verify_batches},
@@ -22,6 +22,7 @@ use super::{
     write_times::WriteTimes,
 };
 use crate::{
+    config::LogConfig,
     event::{Event, OfflineReason},
     ids::{Epoch, Offset, TopicPartition, Uuid},
     planted::PlantedSet,

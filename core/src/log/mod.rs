@@ -36,7 +36,6 @@ mod append;
 pub mod checkpoint;
 mod checksummed;
 mod cleaner;
-mod config;
 mod continuity;
 mod durability;
 mod env;
@@ -56,6 +55,7 @@ mod max_timestamps;
 mod memory_index;
 pub(crate) mod mirroring;
 mod offset_index;
+mod open_hint;
 pub mod partition_metadata;
 mod probe;
 mod producers;
@@ -76,7 +76,6 @@ mod write_times;
 pub(crate) mod tests;
 
 pub(crate) use cleaner::{PassBudget, Removals};
-pub use config::{LogConfig, OpenHint};
 pub(crate) use epochs::EPOCH_FILE;
 pub use event::{
     AppendBatch, AppendError, Appended, FetchSlice, FoundOffset, LogContext, LogEvent,
@@ -86,6 +85,7 @@ pub use flush_set::{FlushSet, PendingFlush};
 pub(crate) use integrity::{Integrity, Replicas};
 pub(crate) use journaling::{JournalEntry, PendingCommit};
 pub use machine::Log;
+pub use open_hint::OpenHint;
 pub use probe::{LogProbe, LogState};
 #[cfg(test)]
 pub(crate) use producers::tests::sequenced_batch;
@@ -94,5 +94,3 @@ pub(crate) use read::{RECORDS_BYTES_MAX, ScrubStep, unpin_request};
 pub use scan::HEADER_BYTES;
 pub(crate) use segment::{is_log_file, segment_base, segment_name};
 pub use segments::set_aside_name;
-#[doc(hidden)]
-pub use {PendingFlush as FlushMark, set_aside_name as folder_name};

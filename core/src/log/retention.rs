@@ -77,7 +77,7 @@ impl Log {
             return;
         };
         self.delete_below_start(cx);
-        if !self.config().delete || cx.planted.has(Planted::RETENTION_NEVER_RUNS) {
+        if !self.config().cleanup_policy.delete || cx.planted.has(Planted::RETENTION_NEVER_RUNS) {
             return;
         }
         self.expire(cx, self.count_oversize(check), StartReason::RetentionSize);
@@ -105,7 +105,7 @@ impl Log {
 
     /// Returns how many segments can go while the log stays at or above `retention.bytes`.
     fn count_oversize(&self, check: RetentionCheck) -> usize {
-        let Ok(limit) = u64::try_from(self.config().retention_bytes) else {
+        let Some(limit) = self.config().retention_bytes.map(i64::unsigned_abs) else {
             return 0;
         };
         let mut size = self.size_bytes();
@@ -121,10 +121,10 @@ impl Log {
     }
 
     fn expire_by_time(&mut self, cx: &mut LogContext<'_>, check: RetentionCheck) {
-        let (retention, now) = (self.config().retention_ms, check.now.as_millis());
-        if retention < 0 {
+        let Some(retention) = self.config().retention_ms else {
             return;
-        }
+        };
+        let now = check.now.as_millis();
         let mut count = 0;
         while count < self.segments().len() && self.is_deletable(count, check) {
             let segment = &self.segments()[count];

@@ -1,13 +1,13 @@
 //! One segment: a run of batches in a `.log` file and its two indexes.
 
 use crate::{
+    config::LogConfig,
     ids::Offset,
     storage::{FileId, FilePath, Generation, SyncTarget},
     time::Timestamp,
 };
 
 use super::{
-    config::LogConfig,
     memory_index::{MaxTimestamp, MemoryIndex, NewBatch},
     offset_index::OFFSET_ENTRY_BYTES,
     scan::BatchMetadata,

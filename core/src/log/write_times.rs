@@ -5,7 +5,7 @@
 //!
 //! A long log also keeps [its segments' largest timestamps](super::max_timestamps) here.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::{Buf as _, BufMut as _};
 
@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     ids::{Epoch, Offset},
-    sorted::SortedMap,
     storage::{AtomicFile, Completion, DirEntry, FileId, OpId, ReadFile, ReadProgress},
 };
 
@@ -35,7 +34,7 @@ enum Task {
 /// The content of the file, and its pending read or write.
 #[derive(Debug, Default)]
 pub(super) struct WriteTimes {
-    times: SortedMap<LastRecord, i64>,
+    times: BTreeMap<LastRecord, i64>,
     is_dirty: bool,
     task: Option<Box<Task>>,
 }
@@ -60,7 +59,7 @@ impl WriteTimes {
     }
 
     /// Replaces the content, and rewrites the file if it changed.
-    pub(super) fn save(&mut self, io: &mut Io<'_>, times: SortedMap<LastRecord, i64>) {
+    pub(super) fn save(&mut self, io: &mut Io<'_>, times: BTreeMap<LastRecord, i64>) {
         if !matches!(self.task.as_deref(), Some(Task::Read(_))) {
             self.is_dirty |= times != self.times;
             self.times = times;

@@ -1,10 +1,11 @@
 //! The sizes of the logs that are not open, from one listing of each directory. Opening a log would cost a recovery and a descriptor.
 
+use std::collections::BTreeMap;
+
 use crate::{
     capacity::Capacity,
     log::segment_base,
     planted::PlantedSet,
-    sorted::SortedMap,
     storage::{
         Completion, EntryKind, FaultKind, FileOp, FilePath, OpId, OpResult, Owner, StorageQueue,
     },
@@ -20,17 +21,17 @@ pub(crate) enum ClosedSize {
 /// `K` identifies a log. Nothing changes the directory of a closed log, so a size holds until [`Self::forget`].
 #[derive(Debug)]
 pub(crate) struct ClosedSizes<K> {
-    sizes: SortedMap<K, ClosedSize>,
+    sizes: BTreeMap<K, ClosedSize>,
     waiting: Vec<(K, FilePath)>,
-    listing: SortedMap<OpId, K>,
+    listing: BTreeMap<OpId, K>,
 }
 
 impl<K: Ord + Copy> ClosedSizes<K> {
     pub(crate) const fn new() -> Self {
         Self {
-            sizes: SortedMap::new(),
+            sizes: BTreeMap::new(),
             waiting: Vec::new(),
-            listing: SortedMap::new(),
+            listing: BTreeMap::new(),
         }
     }
 

@@ -1,12 +1,11 @@
 //! Group commit: one sync operation covers the writes of many logs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::{
     capacity::Capacity,
     log::FlushSet,
     planted::PlantedSet,
-    sorted::SortedSet,
     storage::{OpId, Owner, StorageQueue},
 };
 
@@ -15,12 +14,12 @@ use crate::{
 pub struct Flusher<K, M> {
     owner: Owner,
     planted: PlantedSet,
-    dirty: SortedSet<K>,
+    dirty: BTreeSet<K>,
     /// The dirty logs that are not busy, oldest first.
     ready: VecDeque<K>,
     /// Logs with a sync in flight. Two syncs never share a log: the kernel reports an error to only one of two concurrent fsyncs,
     /// and the other would treat lost pages as durable (B43).
-    busy: SortedSet<K>,
+    busy: BTreeSet<K>,
     in_flight: VecDeque<(OpId, Vec<(K, M)>)>,
 }
 
@@ -31,9 +30,9 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
         Self {
             owner,
             planted: PlantedSet::NONE,
-            dirty: SortedSet::new(),
+            dirty: BTreeSet::new(),
             ready: VecDeque::new(),
-            busy: SortedSet::new(),
+            busy: BTreeSet::new(),
             in_flight: VecDeque::new(),
         }
     }

@@ -29,7 +29,3 @@ pub use journal::{JournalReplay, Replayed};
 pub use log_starts::LogStarts;
 pub(crate) use repair::Repair;
 pub use startup::{Found, StartError, Startup};
-
-// Released names.
-#[doc(hidden)]
-pub use self::FlushedOffsets as SyncedMarks;

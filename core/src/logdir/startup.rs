@@ -11,7 +11,6 @@ use super::{
 use crate::{
     log::is_log_file,
     planted::PlantedSet,
-    sorted::StableSort,
     storage::{
         Completion, DirEntry, EntryKind, FileOp, FilePath, OpId, OpResult, Owner, ReadFile,
         ReadProgress, StorageFault, StorageQueue,
@@ -196,7 +195,7 @@ impl Startup {
     ) -> Result<Option<Found>, StartError> {
         match completion.result {
             Ok(OpResult::Listing(mut entries)) => {
-                entries.stable_sort_by(|one, other| one.name.cmp(&other.name));
+                entries.sort_by(|one, other| one.name.cmp(&other.name));
                 self.found.entries = entries;
             }
             Ok(_) => {}

@@ -6,6 +6,8 @@
 //! | busy | its response arrives, or its connection ends |
 //! | throttled | the time that its response or the link's rate limit has named |
 
+use std::collections::BTreeMap;
+
 use super::{
     Host,
     feed::{Feed, Fetched, Need, Retention, Route, Stage},
@@ -26,7 +28,6 @@ use crate::{
         source_fetch::{SourceFetch, TOPIC_ID_SINCE},
     },
     replication::SlotId,
-    sorted::{SortedMap, StableSort},
     time::Instant,
 };
 
@@ -52,10 +53,10 @@ struct FeedNeed {
 
 #[derive(Debug, Default)]
 pub(super) struct Fetcher {
-    feeds: SortedMap<SlotId, Feed>,
-    in_flight: SortedMap<NodeId, InFlight>,
-    throttled: SortedMap<NodeId, Instant>,
-    last_stages: SortedMap<NodeId, Stage>,
+    feeds: BTreeMap<SlotId, Feed>,
+    in_flight: BTreeMap<NodeId, InFlight>,
+    throttled: BTreeMap<NodeId, Instant>,
+    last_stages: BTreeMap<NodeId, Stage>,
     offsets_poll: OffsetsPoll,
 }
 
@@ -136,7 +137,7 @@ impl Fetcher {
         };
         // Under a rate limit, the broker that has waited longest goes first.
         let mut needs = Vec::from_iter(needs);
-        needs.stable_sort_by_key(|(_, needs)| {
+        needs.sort_by_key(|(_, needs)| {
             let feeds = needs.iter().map(|need| &self.feeds[&need.slot]);
             feeds.map(Feed::served_at).max()
         });
@@ -197,8 +198,8 @@ impl Fetcher {
         &mut self,
         host: &mut Host<'_, '_>,
         client: &mut SourceClient,
-    ) -> (SortedMap<NodeId, Vec<FeedNeed>>, usize) {
-        let (mut needs, mut unwritten) = (SortedMap::<NodeId, Vec<FeedNeed>>::new(), 0);
+    ) -> (BTreeMap<NodeId, Vec<FeedNeed>>, usize) {
+        let (mut needs, mut unwritten) = (BTreeMap::<NodeId, Vec<FeedNeed>>::new(), 0);
         for (&slot, feed) in &mut self.feeds {
             if feed.review(host)
                 && let Some((node, epoch)) = feed.locate(host, client)
@@ -251,7 +252,7 @@ impl Fetcher {
         let mut slots =
             Vec::from_iter(ready.filter_map(|(slot, stage)| (stage == chosen).then_some(slot)));
         // A broker fills its response in the order of the request.
-        slots.stable_sort_by_key(|slot| self.feeds[slot].served_at());
+        slots.sort_by_key(|slot| self.feeds[slot].served_at());
         Some((chosen, slots))
     }
 
@@ -359,7 +360,7 @@ impl Fetcher {
         self.throttled
             .insert(node, host.now().plus_millis(throttle_ms.into()));
 
-        let rows = SortedMap::from_iter(
+        let rows = BTreeMap::from_iter(
             partitions.map(|row| ((row.topic.0.as_str(), row.topic.1, row.index), row)),
         );
         let is_by_id = response.is_some_and(|response| response.version >= TOPIC_ID_SINCE);

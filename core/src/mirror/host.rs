@@ -1,6 +1,6 @@
 //! What the links of a broker share, and what they borrow from it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use rand::Rng;
 
@@ -14,7 +14,6 @@ use crate::{
     protocol::RequestBody,
     replica_manager::{Env, ReplicaManager},
     replication::{ByteRateLimiter, RateLimit, SlotId},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -32,7 +31,7 @@ pub(super) struct Shared {
     clients: u64,
     last_id: u64,
     /// The local reads in flight.
-    reads: SortedMap<u64, SlotId>,
+    reads: BTreeMap<u64, SlotId>,
     calls: VecDeque<BrokerCall>,
 }
 
@@ -53,7 +52,7 @@ impl Shared {
             throttle: ByteRateLimiter::NEW,
             clients: 0,
             last_id: 0,
-            reads: SortedMap::new(),
+            reads: BTreeMap::new(),
             calls: VecDeque::new(),
         }
     }

@@ -1,10 +1,11 @@
 //! A bounded list of findings about a link.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::{
     controller::image::MetadataImage,
     ids::TopicIdPartition,
     protocol::private::linking::{Note, NoteKind},
-    sorted::{SortedMap, SortedSet},
 };
 
 /// A source chooses the names in the notes, so both their number and their length have a limit.
@@ -12,11 +13,11 @@ const PER_KIND_MAX: usize = 200;
 const TEXT_BYTES_MAX: usize = 1_000;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Notes(SortedMap<NoteKind, Texts>);
+pub(super) struct Notes(BTreeMap<NoteKind, Texts>);
 
 #[derive(Clone, Debug, Default)]
 struct Texts {
-    shown: SortedSet<String>,
+    shown: BTreeSet<String>,
     omitted: usize,
 }
 

@@ -1,10 +1,10 @@
 //! The regular expressions that select a link's topics and groups.
 
+use std::collections::BTreeSet;
+
 use super::notes::Notes;
 use crate::protocol::private::linking::NoteKind;
-use crate::{
-    client::Address, coordinator::Matcher, protocol::private::linking::LinkSpec, sorted::SortedSet,
-};
+use crate::{client::Address, coordinator::Matcher, protocol::private::linking::LinkSpec};
 
 /// Checks the syntax of a link's settings.
 pub(crate) fn check_spec(spec: &LinkSpec) -> Result<(), String> {
@@ -24,7 +24,7 @@ pub(super) fn select(
     include: &str,
     exclude: &str,
     names: Vec<String>,
-) -> Result<SortedSet<String>, String> {
+) -> Result<BTreeSet<String>, String> {
     Ok(split(include, exclude, names)?.0)
 }
 
@@ -33,8 +33,8 @@ pub(super) fn split(
     include: &str,
     exclude: &str,
     names: Vec<String>,
-) -> Result<(SortedSet<String>, SortedSet<String>), String> {
-    let (mut selected, mut rest) = (SortedSet::new(), SortedSet::new());
+) -> Result<(BTreeSet<String>, BTreeSet<String>), String> {
+    let (mut selected, mut rest) = (BTreeSet::new(), BTreeSet::new());
     rest.extend(names.iter().cloned());
     for name in matching(exclude, names)? {
         rest.remove(&name);
@@ -59,7 +59,7 @@ pub(super) fn matching(regex: &str, mut names: Vec<String>) -> Result<Vec<String
 }
 
 /// A pattern that matches less than its author meant has no other symptom before the cutover.
-pub(super) fn note_unmatched(groups: &SortedSet<String>, notes: &mut Notes) {
+pub(super) fn note_unmatched(groups: &BTreeSet<String>, notes: &mut Notes) {
     const EXAMPLES: usize = 5;
     let examples = groups.iter().take(EXAMPLES);
     let examples = Vec::from_iter(examples.map(|group| format!("{group:.100}")));

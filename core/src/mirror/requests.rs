@@ -1,5 +1,7 @@
 //! Builds the requests about a source's partitions, and reads the offsets in the responses.
 
+use std::collections::BTreeMap;
+
 use super::{Host, feed::Feed};
 use crate::{
     client::source::SourceResponse,
@@ -13,7 +15,6 @@ use crate::{
         },
         text,
     },
-    sorted::SortedMap,
 };
 
 pub(super) const EARLIEST: i64 = -2;
@@ -24,12 +25,12 @@ const CONSUMER: i32 = -1;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
 
 /// An offset or an error code for each partition.
-pub(super) type ListedOffsets = SortedMap<TopicPartition, Result<Offset, i16>>;
+pub(super) type ListedOffsets = BTreeMap<TopicPartition, Result<Offset, i16>>;
 
 fn by_topic<'a, T>(
     rows: impl Iterator<Item = (&'a TopicPartition, T)>,
 ) -> impl Iterator<Item = (KafkaString, Vec<T>)> {
-    let mut topics: SortedMap<&str, Vec<T>> = SortedMap::new();
+    let mut topics: BTreeMap<&str, Vec<T>> = BTreeMap::new();
     for (name, row) in rows {
         topics.entry(name.topic.as_str()).or_default().push(row);
     }

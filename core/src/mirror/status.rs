@@ -14,7 +14,6 @@ use crate::{
         OpenTransaction, Phase,
     },
     replication::{Partition, Partitions, Tiers},
-    sorted::StableSort,
     time::Now,
 };
 
@@ -47,7 +46,7 @@ impl Mirrors {
             };
             view.link(query)
         }));
-        links.stable_sort_by(|one, other| one.name.cmp(&other.name));
+        links.sort_by(|one, other| one.name.cmp(&other.name));
         LinkReport {
             metadata_offset: cluster.committed_end(),
             links,
@@ -67,7 +66,7 @@ impl View<'_> {
                     .filter_map(|key| self.partition(topic, key.partition));
                 partitions.extend(all.filter(|status| !query.only_led || status.leader.is_some()));
             }
-            partitions.stable_sort_by(|one, other| one.topic.cmp(&other.topic));
+            partitions.sort_by(|one, other| one.topic.cmp(&other.topic));
             notes.extend(
                 syncer
                     .iter()

@@ -11,13 +11,12 @@
 //! | connected | | waiting | connecting, on a new connection |
 //! | dead | | | connecting, if the node is still watched |
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
     client::Address,
     id_ranges::DETECTOR_CONNECTIONS,
     ids::{ConnectionId, NodeId},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -97,7 +96,7 @@ impl Watch {
 
 #[derive(Debug, Default)]
 pub(crate) struct FailureDetector {
-    watches: SortedMap<NodeId, Watch>,
+    watches: BTreeMap<NodeId, Watch>,
     dialled: u64,
     deadline: Option<Instant>,
     outputs: VecDeque<DetectorOutput>,
@@ -111,7 +110,7 @@ impl FailureDetector {
     }
 
     /// Replaces the set of watched nodes.
-    pub(crate) fn watch(&mut self, now: Instant, targets: SortedMap<NodeId, Target>) {
+    pub(crate) fn watch(&mut self, now: Instant, targets: BTreeMap<NodeId, Target>) {
         self.watches.retain(|node, watch| {
             let target = targets.get(node);
             watch.is_wanted = target.is_some();
@@ -141,7 +140,7 @@ impl FailureDetector {
 
     /// Like [`Self::watch`], and dials every node again. One in its hold-down may have restarted since, and one that is stopping
     /// keeps its connections but accepts no new one.
-    pub(crate) fn watch_afresh(&mut self, now: Instant, targets: SortedMap<NodeId, Target>) {
+    pub(crate) fn watch_afresh(&mut self, now: Instant, targets: BTreeMap<NodeId, Target>) {
         for watch in std::mem::take(&mut self.watches).into_values() {
             (self.outputs).extend(watch.connection().map(DetectorOutput::Close));
         }
@@ -252,7 +251,7 @@ mod tests {
         Instant::ORIGIN.plus_millis(ms)
     }
 
-    fn targets(epoch: i64) -> SortedMap<NodeId, Target> {
+    fn targets(epoch: i64) -> BTreeMap<NodeId, Target> {
         let target = Target {
             address: Address::new("peer", 9092),
             broker_epoch: Some(epoch),
@@ -312,7 +311,7 @@ mod tests {
     #[test]
     fn hold_down_survives_fencing_but_not_a_restart() {
         let (mut detector, _) = play("ar");
-        detector.watch(at(10), SortedMap::new());
+        detector.watch(at(10), BTreeMap::new());
         detector.watch(at(20), targets(1));
         assert_eq!(dial(&mut detector), None);
         assert_eq!(detector.deadline(), Some(at(HOLD_DOWN_MS)));

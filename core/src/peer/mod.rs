@@ -32,7 +32,3 @@ pub(crate) use self::{
     config::CLIENT_ID_PREFIX,
     detector::{DetectorOutput, FailureDetector, Target},
 };
-
-// Released names.
-#[doc(hidden)]
-pub use self::CallResult as Answer;

@@ -1,6 +1,6 @@
 //! Routes inter-node calls to their connections, and reconnects with backoff.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use rand::SeedableRng;
@@ -14,7 +14,6 @@ use crate::{
     client::{Address, backoff::Backoff},
     ids::{ConnectionId, NodeId},
     protocol::encode_call,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -26,8 +25,8 @@ pub struct Peers<L = Lane> {
     client_id: String,
     lanes: Vec<(L, LaneConfig)>,
     rng: ChaCha8Rng,
-    channels: SortedMap<ChannelKey<L>, PeerChannel>,
-    by_connection: SortedMap<ConnectionId, ChannelKey<L>>,
+    channels: BTreeMap<ChannelKey<L>, PeerChannel>,
+    by_connection: BTreeMap<ConnectionId, ChannelKey<L>>,
     next_connection: u64,
     next_correlation: i32,
     outputs: VecDeque<PeerOutput>,
@@ -57,8 +56,8 @@ impl<L: Copy + Ord> Peers<L> {
             client_id,
             lanes,
             rng: ChaCha8Rng::seed_from_u64(seed),
-            channels: SortedMap::new(),
-            by_connection: SortedMap::new(),
+            channels: BTreeMap::new(),
+            by_connection: BTreeMap::new(),
             next_connection: first_connection,
             next_correlation: 0,
             outputs: VecDeque::new(),

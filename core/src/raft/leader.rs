@@ -1,8 +1,9 @@
 //! Holds the leader's state: replica progress, the majority's flushed offset, and fetch times for check-quorum.
 
+use std::collections::BTreeMap;
+
 use crate::{
     ids::{Epoch, NodeId, Offset, Uuid},
-    sorted::{SortedMap, StableSort},
     time::{Instant, Timestamp},
 };
 
@@ -19,13 +20,13 @@ pub(super) struct Leader {
     /// The offset of the epoch's first entry or of its latest voter set. Nothing is committed until that entry is.
     commit_floor: Offset,
     /// The flushed offset of each voter that has reported one in this epoch.
-    durable_ends: SortedMap<NodeId, Offset>,
+    durable_ends: BTreeMap<NodeId, Offset>,
     /// When each voter fetched last in this epoch.
-    last_contact: SortedMap<NodeId, Instant>,
+    last_contact: BTreeMap<NodeId, Instant>,
     /// The directories of the voters that have fetched, until the voters are in the log.
-    directories: SortedMap<NodeId, Uuid>,
+    directories: BTreeMap<NodeId, Uuid>,
     /// The progress of each replica that fetched in this epoch, for DescribeQuorum.
-    replicas: SortedMap<ReplicaKey, Fetched>,
+    replicas: BTreeMap<ReplicaKey, Fetched>,
     granting_voters: Vec<NodeId>,
     /// The end offset of the epoch's first entries, once they are appended.
     first_entries_end: Option<Offset>,
@@ -51,10 +52,10 @@ impl Leader {
         Self {
             since,
             commit_floor: epoch_start,
-            durable_ends: SortedMap::new(),
-            last_contact: SortedMap::new(),
-            directories: SortedMap::new(),
-            replicas: SortedMap::new(),
+            durable_ends: BTreeMap::new(),
+            last_contact: BTreeMap::new(),
+            directories: BTreeMap::new(),
+            replicas: BTreeMap::new(),
             granting_voters,
             first_entries_end: None,
             announced: None,
@@ -240,7 +241,7 @@ impl Leader {
                 (end, voter.key())
             })
             .collect();
-        keys.stable_sort_by_key(|(end, key)| (std::cmp::Reverse(*end), key.id));
+        keys.sort_by_key(|(end, key)| (std::cmp::Reverse(*end), key.id));
         keys.into_iter().map(|(_, key)| key).collect()
     }
 

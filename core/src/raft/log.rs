@@ -7,11 +7,12 @@ use bytes::Bytes;
 use crate::{
     batch::Batch,
     capacity::Capacity,
+    config::LogConfig,
     event::StartReason,
     ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
-        AppendBatch, AppendError, FetchSlice, FlushSet, Log, LogConfig, LogContext, LogEvent,
-        OpenHint, PendingFlush, ReadError, ReadId, ReadOutcome, ReadRequest, Replicas,
+        AppendBatch, AppendError, FetchSlice, FlushSet, Log, LogContext, LogEvent, OpenHint,
+        PendingFlush, ReadError, ReadId, ReadOutcome, ReadRequest, Replicas,
     },
     storage::{Completion, FilePath, OpId, Owner, StorageFault},
     time::Instant,
@@ -74,8 +75,9 @@ impl MetadataLog {
         let settings = LogConfig {
             segment_bytes: config.segment_bytes,
             segment_ms: config.segment_ms,
-            retention_ms: -1,
-            retention_bytes: -1,
+            retention_ms: None,
+            retention_bytes: None,
+            leaves_reserve: false,
             ..LogConfig::default()
         };
         let hint = OpenHint {

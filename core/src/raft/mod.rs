@@ -132,10 +132,6 @@ pub use snapshot::SnapshotId;
 pub(crate) use stored::StoredLog;
 pub use voters::{Endpoint, ReplicaKey, Voter, VoterSet};
 
-// Released names.
-#[doc(hidden)]
-pub use self::FetchOutcome as FetchNews;
-
 /// The replica of the metadata log on this node.
 #[derive(Debug)]
 pub struct Raft {

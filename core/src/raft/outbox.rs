@@ -1,12 +1,11 @@
 //! Queues events and responses until the host polls them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::{PeerReply, PeerTicket, RaftEvent};
 use crate::{
     ids::{Epoch, NodeId},
     protocol::ErrorCode,
-    sorted::SortedSet,
 };
 
 #[derive(Debug, Default)]
@@ -14,7 +13,7 @@ pub(super) struct Outbox {
     events: VecDeque<RaftEvent>,
     replies: VecDeque<(PeerTicket, PeerReply)>,
     notified_leader: Option<(Epoch, NodeId)>,
-    warned: SortedSet<(NodeId, ErrorCode)>,
+    warned: BTreeSet<(NodeId, ErrorCode)>,
 }
 
 impl Outbox {

@@ -3,9 +3,9 @@
 //! A response is accepted only while its request id is in flight. A role change clears all requests, so late and duplicate
 //! responses are ignored.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use crate::{ids::NodeId, sorted::SortedMap, time::Instant};
+use crate::{ids::NodeId, time::Instant};
 
 use super::messages::{CallId, PeerRequest};
 
@@ -28,8 +28,8 @@ pub(super) struct InFlightRequest {
 #[derive(Debug)]
 pub(super) struct RequestManager {
     next: u64,
-    open: SortedMap<CallId, InFlightRequest>,
-    backoff_until: SortedMap<NodeId, Instant>,
+    open: BTreeMap<CallId, InFlightRequest>,
+    backoff_until: BTreeMap<NodeId, Instant>,
     unsent: VecDeque<(NodeId, CallId, PeerRequest)>,
     /// The round-robin index of leader discovery, which outlives role changes.
     next_peer: usize,
@@ -39,8 +39,8 @@ impl RequestManager {
     pub(super) const fn new(first: u64) -> Self {
         Self {
             next: first,
-            open: SortedMap::new(),
-            backoff_until: SortedMap::new(),
+            open: BTreeMap::new(),
+            backoff_until: BTreeMap::new(),
             unsent: VecDeque::new(),
             next_peer: 0,
         }

@@ -1,8 +1,9 @@
 //! Defines the Raft roles and the state that each one owns.
 
+use std::collections::BTreeSet;
+
 use crate::{
     ids::{NodeId, Offset},
-    sorted::SortedSet,
     time::Instant,
 };
 
@@ -113,7 +114,7 @@ impl FollowerState {
 #[derive(Debug, Default)]
 pub(super) struct ResignedState {
     preferred: Vec<ReplicaKey>,
-    unacknowledged: SortedSet<NodeId>,
+    unacknowledged: BTreeSet<NodeId>,
 }
 
 impl ResignedState {
@@ -128,7 +129,7 @@ impl ResignedState {
         &self.preferred
     }
 
-    pub(super) const fn unacknowledged(&self) -> &SortedSet<NodeId> {
+    pub(super) const fn unacknowledged(&self) -> &BTreeSet<NodeId> {
         &self.unacknowledged
     }
 
@@ -253,8 +254,8 @@ impl Role {
 /// Votes received in one election.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Votes {
-    granted: SortedSet<NodeId>,
-    rejected: SortedSet<NodeId>,
+    granted: BTreeSet<NodeId>,
+    rejected: BTreeSet<NodeId>,
     /// The bootstrap election is unanimous, or a majority that lost its disks could bootstrap a second cluster.
     needs_all: bool,
     /// Bootstrap servers that must agree in addition to the voters.

@@ -1,5 +1,7 @@
 //! Reads what is left of a corrupt metadata log: the latest valid snapshot, and every later batch whose CRC holds.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::{
@@ -14,7 +16,6 @@ use crate::{
     batch::{BatchIter, LOG_OVERHEAD, MAGIC_V2},
     ids::{Epoch, Offset},
     log::segment_base,
-    sorted::SortedMap,
     storage::FilePath,
 };
 
@@ -25,7 +26,7 @@ impl StoredLog {
     /// Salvages the `files` of the log's directory, by name. Also returns how many fsynced offsets are known to be lost.
     pub(crate) fn salvage(
         directory: &FilePath,
-        files: &SortedMap<String, Bytes>,
+        files: &BTreeMap<String, Bytes>,
     ) -> Result<(Self, Offset), String> {
         let state = match files
             .get(quorum_state::FILE_NAME)

@@ -1,12 +1,13 @@
 //! Manages a replica's snapshots: scheduling, writing, installing, reading and retention.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::{
     event::Event,
     ids::Offset,
     protocol::ErrorCode,
-    sorted::SortedMap,
     storage::{
         AtomicFile, Completion, FileOp, FilePath, OpId, OpResult, Owner, Part, StorageFault,
         StorageQueue,
@@ -32,7 +33,7 @@ const HOLD_MS_MAX: u64 = 600_000;
 pub(super) struct Snapshots {
     owner: Owner,
     directory: FilePath,
-    stored: SortedMap<SnapshotId, SnapshotInfo>,
+    stored: BTreeMap<SnapshotId, SnapshotInfo>,
     /// Corrupt snapshot files, deleted once a new snapshot is durable.
     corrupt: Vec<FilePath>,
     writing: Option<Writing>,
@@ -131,7 +132,7 @@ impl Snapshots {
         Self {
             owner,
             directory,
-            stored: SortedMap::new(),
+            stored: BTreeMap::new(),
             corrupt: Vec::new(),
             writing: None,
             requested: None,

@@ -12,7 +12,6 @@ use bytes::Bytes;
 
 use crate::{
     ids::{Epoch, Offset},
-    sorted::StableSort,
     storage::{
         Completion, DirEntry, EntryKind, FaultKind, FileOp, OpId, OpResult, ReadFile, ReadProgress,
         StorageFault,
@@ -431,6 +430,6 @@ fn snapshots_among(entries: &[DirEntry]) -> Vec<(SnapshotId, u64)> {
             SnapshotId::from_file_name(&entry.name).map(|id| (id, len))
         })
         .collect();
-    found.stable_sort();
+    found.sort();
     found
 }

@@ -1,9 +1,8 @@
 //! Defines replica keys, the voter set and its control record (KIP-853).
 
-use crate::{
-    ids::{NodeId, Uuid},
-    sorted::SortedMap,
-};
+use std::collections::BTreeMap;
+
+use crate::ids::{NodeId, Uuid};
 
 use super::{
     control::ControlFault,
@@ -75,7 +74,7 @@ impl Voter {
 /// The voters, by node id. Elections and commits count only members of this set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
-    voters: SortedMap<NodeId, Voter>,
+    voters: BTreeMap<NodeId, Voter>,
 }
 
 impl VoterSet {
@@ -175,7 +174,7 @@ impl VoterSet {
     pub(super) fn decode(value: &[u8]) -> Result<Self, ControlFault> {
         let mut from = Reader::new(value);
         from.version(RECORD_VERSION)?;
-        let mut voters = SortedMap::new();
+        let mut voters = BTreeMap::new();
         for _ in 0..from.count()? {
             let id = NodeId(from.i32()?);
             let directory = from.uuid()?;

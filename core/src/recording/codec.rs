@@ -3,7 +3,7 @@
 
 use bytes::{Buf as _, Bytes};
 
-use super::Item;
+use super::Entry;
 use crate::{
     batch::Validator,
     broker::{BrokerConfig, Call, CheckedFrame, Identity, Listener, Voter},
@@ -29,7 +29,7 @@ const FAULT_KINDS: [FaultKind; 4] = [
     FaultKind::Io,
 ];
 
-impl Item {
+impl Entry {
     /// Appends the entry to a buffer.
     pub fn encode(&self, buffer: &mut Vec<u8>) {
         Encoder::entry(buffer, |out| match self {
@@ -74,7 +74,7 @@ impl Item {
     }
 }
 
-/// Appends a call as an [`Item::Call`], without taking it from the driver.
+/// Appends a call as an [`Entry::Call`], without taking it from the driver.
 pub fn encode_call(now: Now, call: &Call, buffer: &mut Vec<u8>) {
     Encoder::entry(buffer, |out| out.call(now, call));
 }

@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use zstd::stream::{read::Decoder, write::Encoder};
 
-use super::{ENTRY_BYTES_MAX, Item, ReadError, VERSION};
+use super::{ENTRY_BYTES_MAX, Entry, ReadError, VERSION};
 use crate::batch::Validator;
 
 const MAGIC: &[u8] = b"seedlog recording\n";
@@ -122,7 +122,7 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// If the source fails or is corrupt.
     #[doc(hidden)]
-    pub fn next_item(&mut self) -> Result<Option<Item>, ReadError> {
+    pub fn next_entry(&mut self) -> Result<Option<Entry>, ReadError> {
         let Some(len) = self
             .read(4)?
             .and_then(|len| Some(u32::from_be_bytes(*len.first_chunk()?) as usize))
@@ -138,7 +138,7 @@ impl<R: Read> Reader<R> {
         let Some(bytes) = self.read(len)? else {
             return Ok(None);
         };
-        let entry = Item::decode(Bytes::from(bytes), &mut self.validator);
+        let entry = Entry::decode(Bytes::from(bytes), &mut self.validator);
         entry
             .map(Some)
             .ok_or_else(|| ReadError::Corrupt("an entry is invalid".to_owned()))

@@ -5,7 +5,6 @@
 mod codec;
 mod container;
 mod digest;
-mod released;
 #[cfg(test)]
 mod tests;
 
@@ -16,7 +15,6 @@ pub use self::codec::encode_call;
 pub use self::{
     container::{Compressor, Reader},
     digest::Digest,
-    released::{Call, Entry},
 };
 use crate::{
     broker::{self, BrokerConfig, Identity},
@@ -31,7 +29,7 @@ pub const ENTRY_BYTES_MAX: usize = 256 << 20;
 /// A recording has `Build`, then `Start` and its `Digest`, then each `Call` and its `Digest`. It can end anywhere.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
-pub enum Item {
+pub enum Entry {
     /// Identifies the executable.
     Build(String),
     /// The arguments of [`Broker::new`](crate::broker::Broker::new).

@@ -2,7 +2,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::{
-    broker::{Input, Listener, Output, Voter},
+    broker::{Call, Effect, Listener, Voter},
     event::Event,
     ids::{ConnectionId, NodeId, Uuid},
     planted::PlantedSet,
@@ -70,32 +70,43 @@ fn entries() -> Vec<Entry> {
         result,
     });
     let inputs = [
-        Input::Connected {
+        Call::Connected {
             connection,
             peer: "[fe80::1%3]:80".parse().unwrap(),
             listener: 2,
         },
-        Input::Dialled { connection },
-        Input::Frame {
+        Call::Dialled { connection },
+        Call::Frame {
             connection,
             bytes: Bytes::from("frame"),
         },
-        Input::Closed { connection },
-        Input::Sent { connection },
-        Input::Storage(completions[0].clone()),
-        Input::StorageMany(completions.into()),
-        Input::RangeUnreadable {
+        Call::Closed { connection },
+        Call::Sent { connection },
+        Call::Storage(completions[0].clone()),
+        Call::StorageMany(completions.into()),
+        Call::RangeUnreadable {
             file: FileId(6),
             fault,
         },
-        Input::Timeout,
-        Input::Stop,
+        Call::Timeout,
+        Call::Stop,
     ];
     let others = [
-        Call::PeerCertificate(connection, name()),
-        Call::Volume(2, 1),
-        Call::FsyncProgress(8),
-        Call::TokenKeys(now.instant, 1, name()),
+        Call::PeerCertificate {
+            connection,
+            name: name(),
+        },
+        Call::Volume {
+            total_bytes: 2,
+            usable_bytes: 1,
+        },
+        Call::FsyncProgress { oldest_seq: 8 },
+        Call::TokenKeys {
+            fetched_at: now.instant,
+            listener: 1,
+            key_set: name(),
+            verifier: None,
+        },
     ];
     let identity = Identity {
         incarnation: Uuid([1; 16]),
@@ -106,13 +117,8 @@ fn entries() -> Vec<Entry> {
         Entry::Start(Box::new(config()), identity, now),
         Entry::Digest(u32::MAX),
     ];
-    entries.extend(
-        inputs
-            .map(|input| Call::Input(now, input))
-            .into_iter()
-            .chain(others)
-            .map(Entry::Call),
-    );
+    entries.extend(inputs.map(|call| Entry::Call(Some(now), call)));
+    entries.extend(others.map(|call| Entry::Call(None, call)));
     entries.push(Entry::Panic(name()));
     entries
 }
@@ -149,23 +155,23 @@ fn every_entry_is_read_back() {
 fn a_call_keeps_its_time_exactly_if_the_broker_reads_it() {
     let connection = ConnectionId(3);
     let later = [
-        broker::Call::EndOfStream { connection },
-        broker::Call::DialFailed {
+        Call::EndOfStream { connection },
+        Call::DialFailed {
             connection,
             reason: name(),
         },
-        broker::Call::RequestsWaited { seconds: 2 },
-        broker::Call::Store {
+        Call::RequestsWaited { seconds: 2 },
+        Call::Store {
             id: 4,
             result: Ok(Bytes::new()),
         },
-        broker::Call::Schemas {
+        Call::Schemas {
             id: 5,
             command: Box::new(crate::registry::Command::Subject(name())),
         },
     ];
     let first = entries().into_iter().filter_map(|entry| match entry {
-        Entry::Call(call) => Some(call.split().1),
+        Entry::Call(_, call) => Some(call),
         _ => None,
     });
 
@@ -179,10 +185,10 @@ fn a_call_keeps_its_time_exactly_if_the_broker_reads_it() {
 
         let read = Reader::new(&file[..])
             .unwrap()
-            .next_item()
+            .next_entry()
             .unwrap()
             .unwrap();
-        let expected = Item::Call(call.is_timed().then_some(NOW), call);
+        let expected = Entry::Call(call.is_timed().then_some(NOW), call);
         assert_eq!(format!("{read:?}"), format!("{expected:?}"));
     }
 }
@@ -204,13 +210,13 @@ fn an_entry_of_several_blocks_is_read_back() {
     let bytes: Bytes = (0..1_u32 << 20)
         .flat_map(|at| crc32c::crc32c(&at.to_be_bytes()).to_be_bytes())
         .collect();
-    let input = Input::Frame {
+    let input = Call::Frame {
         connection: ConnectionId(1),
         bytes: bytes.clone(),
     };
-    let entries = read(&write(&[Entry::Call(Call::Input(Now::default(), input))]).0).unwrap();
+    let entries = read(&write(&[Entry::Call(Some(Now::default()), input)]).0).unwrap();
     assert!(
-        matches!(&entries[..], [Entry::Call(Call::Input(_, Input::Frame { bytes: read, .. }))] if *read == bytes)
+        matches!(&entries[..], [Entry::Call(_, Call::Frame { bytes: read, .. })] if *read == bytes)
     );
 }
 
@@ -251,19 +257,19 @@ fn a_claimed_size_is_not_allocated() {
 
 #[test]
 fn the_digest_covers_content_and_order_but_no_event() {
-    let send = |text: &'static str| Output::Send {
+    let send = |text: &'static str| Effect::Send {
         connection: ConnectionId(1),
         frame: Bytes::from(text).into(),
     };
-    let digest = |outputs: &[Output]| {
+    let digest = |outputs: &[Effect]| {
         let mut digest = Digest::default();
-        outputs.iter().for_each(|output| digest.add(output));
+        outputs.iter().for_each(|output| digest.add_effect(output));
         digest.value()
     };
     let both = digest(&[send("a"), send("b")]);
     assert_eq!(
         both,
-        digest(&[send("a"), Output::Event(Event::Ready), send("b")])
+        digest(&[send("a"), Effect::Event(Event::Ready), send("b")])
     );
     assert!(
         [

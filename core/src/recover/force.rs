@@ -4,6 +4,8 @@
 //! have advanced, trusts no leader and no ISR, and lets the surviving replicas elect again. The other controllers stay on the
 //! roster, and become voters when they have caught up.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::{FileChange, PartitionList, Plan, RecoverError, StoppedNode, join, replay};
@@ -21,7 +23,6 @@ use crate::{
     deletion::{RESTORED, TAKEOVER},
     ids::{Epoch, NodeId},
     raft::Voter,
-    sorted::{SortedSet, StableSort},
 };
 
 const TIERED: &str = "Tiered partitions keep their remote records up to the end of their local logs, and later uploads are deleted. \
@@ -32,7 +33,7 @@ const READ_ONLY: &str = "The original cluster may still run, so the recovered on
 /// The nodes whose disks are not intact.
 #[derive(Debug)]
 pub(super) struct Disks {
-    pub(super) lost: SortedSet<NodeId>,
+    pub(super) lost: BTreeSet<NodeId>,
     /// A survivor that is known to lack its latest records.
     pub(super) restored: Option<NodeId>,
 }
@@ -110,10 +111,10 @@ impl StoppedNode {
         Ok(plan)
     }
 
-    fn lost_nodes(&self, survivors: Option<&[NodeId]>) -> Result<SortedSet<NodeId>, RecoverError> {
+    fn lost_nodes(&self, survivors: Option<&[NodeId]>) -> Result<BTreeSet<NodeId>, RecoverError> {
         let roster = self.image.voters().iter().map(|voter| voter.node_id);
         let voters = self.log.voters.iter().map(|voter| voter.id);
-        let mut lost: SortedSet<NodeId> = roster.chain(voters).collect();
+        let mut lost: BTreeSet<NodeId> = roster.chain(voters).collect();
         if let Some(survivors) = survivors {
             lost.extend(self.image.brokers().keys());
             lost.insert(self.meta.node_id);
@@ -243,7 +244,7 @@ impl StoppedNode {
         }
         if !self.image.supports(Capability::LogComparison) {
             // The controller cannot compare logs, and elects the only member.
-            candidates.stable_sort_by_key(|id| {
+            candidates.sort_by_key(|id| {
                 (
                     disks.restored == Some(*id),
                     !was_in_sync(id),

@@ -12,6 +12,8 @@ mod replica;
 mod restore;
 mod salvage;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 
 use crate::{
@@ -19,7 +21,6 @@ use crate::{
     ids::TopicName,
     logdir::files::{self, MetaProperties},
     raft::StoredLog,
-    sorted::{SortedMap, SortedSet},
     storage::{FileOp, FilePath, LogDirId, OpResult, StorageFault},
     time::Now,
 };
@@ -89,7 +90,7 @@ impl Plan {
     }
 }
 
-type PartitionList = SortedMap<TopicName, Vec<i32>>;
+type PartitionList = BTreeMap<TopicName, Vec<i32>>;
 
 /// The identity and the metadata in the log directory of a node that is not running.
 #[derive(Debug)]
@@ -99,7 +100,7 @@ pub struct StoppedNode {
     /// Includes the uncommitted records, which the lost voters may have committed.
     image: MetadataImage,
     /// The names in the log directory.
-    entries: SortedSet<String>,
+    entries: BTreeSet<String>,
     now: Now,
 }
 
@@ -115,7 +116,7 @@ impl StoppedNode {
     ) -> Result<Self, RecoverError> {
         let entries = match perform(FileOp::List { dir: root() }) {
             Ok(OpResult::Listing(entries)) => entries.into_iter().map(|it| it.name).collect(),
-            Ok(_) => SortedSet::new(),
+            Ok(_) => BTreeSet::new(),
             Err(fault) => return Err(RecoverError(fault.to_string())),
         };
         let log = StoredLog::read(now, perform).map_err(RecoverError)?;

@@ -3,13 +3,12 @@
 //! Such a disk has forgotten votes and acknowledged records, and nothing on it shows that. With a new directory id the node
 //! rejoins as a replaced disk: it neither votes nor leads until it has caught up. It keeps its logs and fetches only the rest.
 
+use std::collections::BTreeSet;
+
 use super::{FileChange, PartitionList, Plan, RecoverError, StoppedNode, force::Disks, root};
-use crate::{
-    logdir::{
-        IDENTITY_BACKUP,
-        files::{self, MetaProperties},
-    },
-    sorted::SortedSet,
+use crate::logdir::{
+    IDENTITY_BACKUP,
+    files::{self, MetaProperties},
 };
 
 const WITHOUT_MAJORITY: &str = "Unless a majority of the voters still has its own disk, no quorum forms. To restore a whole cluster, \
@@ -70,7 +69,7 @@ impl StoppedNode {
     fn restore_only_voter(&self) -> Result<Plan, RecoverError> {
         let node = self.meta.node_id;
         let disks = Disks {
-            lost: SortedSet::new(),
+            lost: BTreeSet::new(),
             restored: Some(node),
         };
         let report = vec![

@@ -1,5 +1,7 @@
 //! Rebuilds a corrupt metadata log from its intact records when there is no quorum to fetch from. The node becomes the only voter.
 
+use std::collections::BTreeMap;
+
 use super::{
     FileChange, PartitionList, Plan, RecoverError, StoppedNode,
     directory::{self, Perform},
@@ -19,7 +21,6 @@ use crate::{
         names::{self, METADATA_LOG},
     },
     raft::{SnapshotId, StoredLog},
-    sorted::{SortedMap, StableSort},
     storage::{EntryKind, FileOp, OpResult, StorageFault},
     time::Now,
 };
@@ -49,7 +50,7 @@ pub fn salvage_metadata(
     if listing.is_empty() {
         return Err(directory::failure(&dir, "there is no metadata log"));
     }
-    let mut files = SortedMap::new();
+    let mut files = BTreeMap::new();
     for entry in &listing {
         files.insert(
             entry.name.clone(),
@@ -164,7 +165,7 @@ impl StoppedNode {
             .filter_map(|name| names::partition(name))
             .filter(|name| name.partition < PARTITIONS_MAX)
             .collect();
-        found.stable_sort();
+        found.sort();
         let mut adopted = PartitionList::new();
         for name in found {
             let dir = root().join(&name.to_string());

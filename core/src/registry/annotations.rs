@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 
 use super::Content;
-use crate::sorted::StableSort;
 
 pub(super) const NAMES: [&str; 2] = ["metadata", "ruleSet"];
 pub(super) const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
@@ -50,7 +49,7 @@ fn normalize(value: &mut Value) {
         Value::Array(items) => {
             items.iter_mut().for_each(normalize);
             // The sort is stable, so rules keep their order.
-            items.stable_sort_by_key(|it| it.as_str().map(java_order));
+            items.sort_by_key(|it| it.as_str().map(java_order));
             items.dedup();
         }
         Value::Null | Value::String(_) => {}

@@ -1,14 +1,15 @@
 //! Confluent's contexts, each of which has its own ids. Only the default one is served.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Code, Error, Record, records::Stored};
-use crate::sorted::{SortedMap, SortedSet};
 
 /// The versions that a takeover found in other contexts. Records still carry their ids, which must not resolve to other schemas.
 #[derive(Debug, Default)]
 pub(super) struct OtherContexts {
-    versions: SortedMap<(String, i32), Stored>,
+    versions: BTreeMap<(String, i32), Stored>,
     /// Each id with its subject, without the context.
-    ids: SortedSet<(i32, String)>,
+    ids: BTreeSet<(i32, String)>,
 }
 
 impl OtherContexts {
@@ -30,7 +31,7 @@ impl OtherContexts {
         self.ids.last().map_or(0, |(id, _)| *id)
     }
 
-    pub(super) fn names(&self) -> SortedSet<&str> {
+    pub(super) fn names(&self) -> BTreeSet<&str> {
         self.versions.keys().map(|(it, _)| split(it).0).collect()
     }
 

@@ -10,7 +10,6 @@ use super::{
     Content,
     annotations::{self, RULE_LISTS, java_order},
 };
-use crate::sorted::StableSort;
 
 const RULE_FIELDS: [&str; 10] = [
     "name",
@@ -78,7 +77,7 @@ fn add(hash: &mut Md5, value: &Value) {
         Value::Array(items) => items.iter().for_each(|it| add(hash, it)),
         Value::Object(fields) => {
             let mut fields = Vec::from_iter(fields);
-            fields.stable_sort_by_key(|(name, _)| java_order(name));
+            fields.sort_by_key(|(name, _)| java_order(name));
             for (name, value) in fields {
                 hash.update(name);
                 add(hash, value);

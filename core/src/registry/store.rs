@@ -1,6 +1,9 @@
 //! The state that the records of `_schemas` describe.
 
-use std::ops::Bound;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -11,10 +14,7 @@ use super::{
     records::Stored,
     unsupported::Skipped,
 };
-use crate::{
-    replay_check::StoredState,
-    sorted::{SortedMap, SortedSet},
-};
+use crate::replay_check::StoredState;
 
 /// The estimated memory of an id, a version or a subject's settings, without text.
 const ENTRY_BYTES: usize = 512;
@@ -27,23 +27,23 @@ struct Schema {
     digest: Digest,
     /// `None` once no version uses it.
     content: Option<Content>,
-    uses: SortedSet<(String, i32)>,
+    uses: BTreeSet<(String, i32)>,
     is_reserved: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     /// Every id that was ever issued.
-    schemas: SortedMap<i32, Schema>,
-    ids: SortedMap<Digest, i32>,
-    guids: SortedSet<(Guid, i32)>,
+    schemas: BTreeMap<i32, Schema>,
+    ids: BTreeMap<Digest, i32>,
+    guids: BTreeSet<(Guid, i32)>,
     /// Each version's id, and whether it is soft-deleted.
-    subjects: SortedMap<String, SortedMap<i32, (i32, bool)>>,
+    subjects: BTreeMap<String, BTreeMap<i32, (i32, bool)>>,
     /// A subject, a version, and the id of a schema that refers to it.
-    referrers: SortedSet<(String, i32, i32)>,
-    settings: SortedMap<String, Settings>,
+    referrers: BTreeSet<(String, i32, i32)>,
+    settings: BTreeMap<String, Settings>,
     /// Another registry's spellings of a key. Compaction would bring their values back unless they are overwritten too.
-    spellings: SortedMap<Bytes, SortedSet<Bytes>>,
+    spellings: BTreeMap<Bytes, BTreeSet<Bytes>>,
     recovery: String,
     has_barrier: bool,
     contexts: OtherContexts,
@@ -245,7 +245,7 @@ impl Store {
     }
 
     /// Describes what the loaded records have that this registry does not support.
-    pub(crate) fn unsupported(&self) -> SortedSet<String> {
+    pub(crate) fn unsupported(&self) -> BTreeSet<String> {
         let contexts = self.contexts.names().into_iter();
         contexts
             .map(|it| format!("the schemas of context {it:.256}"))
@@ -353,11 +353,7 @@ impl Store {
     }
 
     pub(super) fn subject(&self, name: &str) -> Subject {
-        let numbers = self
-            .subjects
-            .get(name)
-            .into_iter()
-            .flat_map(SortedMap::keys);
+        let numbers = self.subjects.get(name).into_iter().flat_map(BTreeMap::keys);
         Subject {
             name: name.to_owned(),
             versions: numbers

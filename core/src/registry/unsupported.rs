@@ -1,11 +1,12 @@
 //! Finds the settings and records of another registry that have no effect here, so that none is ignored silently.
 
+use std::collections::BTreeMap;
+
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::{Digest, Guid, Record, annotations::is_empty};
-use crate::sorted::SortedMap;
 
 const FINDINGS_MAX: usize = 1_000;
 /// The last two are the record's position in Confluent's store.
@@ -15,7 +16,7 @@ const CONFIG_FIELDS: [&str; 5] = ["subject", "compatibilityLevel", "normalize", 
 #[derive(Debug, Default)]
 pub(super) struct Skipped {
     /// By a hash of the record's key, since a later record replaces it.
-    findings: SortedMap<Digest, String>,
+    findings: BTreeMap<Digest, String>,
     has_more: bool,
 }
 

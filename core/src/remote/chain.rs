@@ -3,17 +3,18 @@
 //! An upload starts at a committed end, and has only committed records. So the longest upload of the latest leader is valid, and
 //! so is the latest upload that ends where a valid one starts.
 
+use std::collections::BTreeSet;
+
 use super::{format::Index, keys::ObjectName};
 use crate::{
     controller::records::{RemoteLogV1, RemoteSegmentV1},
     ids::Offset,
-    sorted::{SortedSet, StableSort},
 };
 
 #[derive(Debug)]
 pub(crate) struct Chain {
     header: RemoteLogV1,
-    listed: SortedSet<ObjectName>,
+    listed: BTreeSet<ObjectName>,
     /// Indexes, the best one last.
     candidates: Vec<ObjectName>,
     /// The latest first.
@@ -21,13 +22,13 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    pub(crate) fn new(header: RemoteLogV1, listed: SortedSet<ObjectName>) -> Self {
+    pub(crate) fn new(header: RemoteLogV1, listed: BTreeSet<ObjectName>) -> Self {
         let mut candidates: Vec<ObjectName> = listed
             .iter()
             .filter(|it| it.is_index && it.generation == header.generation)
             .copied()
             .collect();
-        candidates.stable_sort_by_key(|it| (it.upload_epoch, it.offset));
+        candidates.sort_by_key(|it| (it.upload_epoch, it.offset));
         Self {
             header,
             listed,

@@ -1,6 +1,9 @@
 //! The queue of store requests, and the store's health.
 
-use std::{collections::VecDeque, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Range,
+};
 
 use bytes::Bytes;
 
@@ -8,11 +11,7 @@ use super::{
     StoreError, StoreOp, StoreRequest, StoreResult,
     keys::{Keys, ObjectName},
 };
-use crate::{
-    event::Event,
-    sorted::{SortedMap, SortedSet},
-    time::Instant,
-};
+use crate::{event::Event, time::Instant};
 
 /// A failure that does not recur is forgotten after this many rounds of tiered storage, each of which retries what has failed.
 const FAILURE_ROUNDS: u64 = 4;
@@ -59,15 +58,15 @@ pub(crate) struct Store {
     keys: Option<Keys>,
     queue: VecDeque<StoreRequest>,
     /// The name, key and size of each request in flight.
-    pending: SortedMap<u64, (&'static str, String, usize)>,
+    pending: BTreeMap<u64, (&'static str, String, usize)>,
     last_id: u64,
     put_bytes: usize,
     /// By kind, since a store may deny writes and allow reads.
-    failures: SortedMap<&'static str, Failure>,
+    failures: BTreeMap<&'static str, Failure>,
     reported: Vec<&'static str>,
     totals: StoreStatus,
     /// The requests for which a missing object is a result, and no failure of the store.
-    read_backs: SortedSet<u64>,
+    read_backs: BTreeSet<u64>,
     /// An object that a reader has just found missing or corrupt.
     pub(crate) suspect: Option<ObjectName>,
     /// The clusters that have the objects that a restore has yet to copy.
@@ -75,7 +74,7 @@ pub(crate) struct Store {
     /// Until the sources are known, a missing object need not be lost.
     pub(crate) knows_sources: bool,
     /// For each such read in flight: the id that its caller knows, its range, and the source to try next.
-    fallbacks: SortedMap<u64, (u64, Range<u64>, usize)>,
+    fallbacks: BTreeMap<u64, (u64, Range<u64>, usize)>,
 }
 
 impl Store {

@@ -8,25 +8,28 @@
 //! | belongs to a replica on this broker, or to the metadata log | is blocked until that replica is gone |
 //! | is being renamed, or belongs to no replica | waits until it is renamed |
 
-use std::{cmp::Reverse, mem::take};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+};
 
 use super::{Env, Provenance, ReplicaManager, log_manager::metadata_log};
 use crate::{
     ids::{TopicName, TopicPartition, Uuid},
     protocol::health::{Condition, ConditionKind},
     replication::{ForeignDirectory, Partition, SlotId, TopicIdPartition},
-    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Collisions {
     ignores_case: bool,
     /// The partition that last claimed each directory, by the lower-case form of its name.
-    holders: SortedMap<TopicPartition, TopicPartition>,
+    holders: BTreeMap<TopicPartition, TopicPartition>,
     /// Each blocked replica, with the holder of its directory.
-    blocked: SortedMap<SlotId, TopicPartition>,
+    blocked: BTreeMap<SlotId, TopicPartition>,
     /// Replicas that are yet to be added.
-    waiting: SortedSet<TopicIdPartition>,
+    waiting: BTreeSet<TopicIdPartition>,
     has_changed: bool,
 }
 
@@ -58,7 +61,7 @@ impl ReplicaManager {
         self.collisions.ignores_case = env.cluster().ignores_case();
         let mut partitions: Vec<_> = partitions.collect();
         if self.collisions.ignores_case {
-            partitions.stable_sort_by_key(
+            partitions.sort_by_key(
                 |&TopicIdPartition {
                      topic_id,
                      partition: index,

@@ -73,7 +73,7 @@ impl ReplicaManager {
 /// Returns the config of a topic's local logs, whose retention limits are the local ones.
 pub(super) fn local_config(cluster: &Cluster, topic: &str) -> (LogConfig, Option<TierConfig>) {
     let mut config = cluster.topic_config(topic);
-    let tiers = TierConfig::of(&cluster.configs_of(topic), &config);
+    let tiers = TierConfig::of(&config);
     if let Some(tiers) = tiers {
         (config.retention_ms, config.retention_bytes) = (tiers.ms.local, tiers.bytes.local);
     }

@@ -8,6 +8,8 @@
 //!
 //! The same request carries the logs of leaderless partitions, which the controller compares to elect a leader.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Env, ReplicaManager};
 use crate::{
     capacity::Capacity,
@@ -27,7 +29,6 @@ use crate::{
         private::{Carrier, LogReport},
     },
     replication::{PartitionState, SlotId},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -40,17 +41,17 @@ const REPAIRS_MAX: u8 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
     /// Replicas whose state or metadata changed.
-    due: SortedSet<SlotId>,
+    due: BTreeSet<SlotId>,
     /// The last leader epoch in which each offline log can have fetched.
-    offline_in: SortedMap<SlotId, Epoch>,
+    offline_in: BTreeMap<SlotId, Epoch>,
     /// Leaderless replicas whose logs were reported in `quorum_epoch`.
-    reported_logs: SortedSet<SlotId>,
+    reported_logs: BTreeSet<SlotId>,
     quorum_epoch: Epoch,
     unsettled: Vec<SlotId>,
     unsettled_until: Option<Instant>,
     in_flight: Vec<SlotId>,
     retry_at: Option<Instant>,
-    counts: SortedMap<TopicIdPartition, u8>,
+    counts: BTreeMap<TopicIdPartition, u8>,
 }
 
 impl Repairs {
@@ -100,7 +101,7 @@ impl ReplicaManager {
 
     /// Takes the next step for the replicas that changed. [`Self::on_reported`] must follow a returned request.
     pub(crate) fn repair(&mut self, env: &mut Env<'_>) -> Option<AssignReplicasToDirsRequestData> {
-        let mut report: SortedMap<Uuid, SortedMap<Uuid, Vec<PartitionData>>> = SortedMap::new();
+        let mut report: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
         while !self.repairs.due.is_empty()
             && !Capacity::ReportedReplicas.is_full(env.io.planted, self.repairs.in_flight.len())
             && let Some(slot) = self.repairs.due.pop_first()

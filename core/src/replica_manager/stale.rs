@@ -3,6 +3,8 @@
 //! The directory is renamed, which is atomic, and an empty log follows the leader. The old records stay until the new log is in the
 //! ISR, because they may be the last intact ones. If the broker restarts before that, they stay until an operator removes them.
 
+use std::collections::BTreeMap;
+
 use super::{Env, ReplicaManager};
 use crate::{
     controller::features::Capability,
@@ -11,13 +13,12 @@ use crate::{
     log::Removals,
     planted::Planted,
     replication::{Delivery, Freshness, Partition, SlotId, TopicIdPartition},
-    sorted::SortedMap,
     storage::{FileOp, FilePath, Owner},
 };
 
 /// The renamed directories of each partition, each with the offset that its successor must reach.
 #[derive(Debug, Default)]
-pub(super) struct StaleDirectories(SortedMap<TopicIdPartition, Vec<(FilePath, Offset)>>);
+pub(super) struct StaleDirectories(BTreeMap<TopicIdPartition, Vec<(FilePath, Offset)>>);
 
 impl StaleDirectories {
     /// Removes the directories that a follower in the ISR has made redundant.
@@ -46,7 +47,7 @@ impl ReplicaManager {
         &mut self,
         env: &mut Env<'_>,
         delivery: &Delivery,
-        removals: &SortedMap<TopicIdPartition, Removals>,
+        removals: &BTreeMap<TopicIdPartition, Removals>,
     ) -> bool {
         let Some(key) = self.partitions.get(delivery.slot).map(key) else {
             return true;

@@ -1,9 +1,10 @@
 //! The follower's side of the replication throttle: a replica leaves the fetch session while its budget is overdrawn.
 
+use std::collections::BTreeSet;
+
 use super::Env;
 use crate::{
     replication::{ByteRateLimiter, Delivery, Partition, RateLimit, SlotId},
-    sorted::SortedSet,
     time::Instant,
 };
 
@@ -11,16 +12,16 @@ use crate::{
 pub(super) struct FetchThrottle {
     throttle: ByteRateLimiter,
     /// Throttled replicas that are below the leader's high watermark. One that has reached it may hold it back, and is exempt.
-    lagging: SortedSet<SlotId>,
-    paused: SortedSet<SlotId>,
+    lagging: BTreeSet<SlotId>,
+    paused: BTreeSet<SlotId>,
     resume_at: Option<Instant>,
 }
 
 impl FetchThrottle {
     pub(super) const NEW: Self = Self {
         throttle: ByteRateLimiter::NEW,
-        lagging: SortedSet::new(),
-        paused: SortedSet::new(),
+        lagging: BTreeSet::new(),
+        paused: BTreeSet::new(),
         resume_at: None,
     };
 
@@ -49,10 +50,10 @@ impl FetchThrottle {
         false
     }
 
-    pub(super) fn resumed(&mut self, now: Instant) -> SortedSet<SlotId> {
+    pub(super) fn resumed(&mut self, now: Instant) -> BTreeSet<SlotId> {
         match self.resume_at.take_if(|at| *at <= now) {
             Some(_) => std::mem::take(&mut self.paused),
-            None => SortedSet::new(),
+            None => BTreeSet::new(),
         }
     }
 

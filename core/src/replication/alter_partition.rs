@@ -3,13 +3,14 @@
 //! A proposal stays queued until it gets a final response or a newer proposal replaces it. A request without a response is
 //! retried. That is safe because the controller applies a change only at the partition epoch that it names.
 
+use std::collections::BTreeMap;
+
 use super::{IsrProposal, IsrResponse, ProposalId, SlotId, TopicIdPartition};
 use crate::{
     capacity::Capacity,
     ids::{Epoch, NodeId},
     planted::PlantedSet,
     protocol::ErrorCode,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -62,12 +63,12 @@ pub struct SettledProposal {
 }
 
 /// The number and the proposals of the request in flight.
-type InFlight = (u64, SortedMap<TopicIdPartition, (SlotId, ProposalId)>);
+type InFlight = (u64, BTreeMap<TopicIdPartition, (SlotId, ProposalId)>);
 
 /// All proposals of this broker.
 #[derive(Debug, Default)]
 pub struct IsrProposals {
-    waiting: SortedMap<SlotId, (TopicIdPartition, IsrProposal)>,
+    waiting: BTreeMap<SlotId, (TopicIdPartition, IsrProposal)>,
     in_flight: Option<InFlight>,
     retry_at: Option<Instant>,
     number: u64,
@@ -119,7 +120,7 @@ impl IsrProposals {
         self.retry_at = None;
         self.number += 1;
         let mut alterations = Vec::new();
-        let mut sent = SortedMap::new();
+        let mut sent = BTreeMap::new();
         let count = Capacity::AlteredPartitions.fit(planted, self.waiting.len());
         for (slot, (partition, proposal)) in self.waiting.iter().take(count) {
             let mut proposal = proposal.clone();

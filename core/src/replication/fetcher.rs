@@ -10,15 +10,13 @@
 //! The fetcher waits for appended records to be written or fsynced, so that the next request carries the new fetch offset. A slow
 //! partition leaves the session until it is ready again.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     FetchPosition, FetchedPartition, LeaderOffsetQuery, Readiness, ReplicationConfig, SlotId,
     TopicIdPartition,
 };
-use crate::{
-    protocol::ErrorCode,
-    sorted::{SortedMap, SortedSet},
-    time::Instant,
-};
+use crate::{protocol::ErrorCode, time::Instant};
 
 /// One partition of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,19 +120,19 @@ impl Session {
 #[derive(Debug)]
 pub struct Fetcher {
     config: ReplicationConfig,
-    followed: SortedMap<SlotId, TopicIdPartition>,
-    slots: SortedMap<TopicIdPartition, SlotId>,
+    followed: BTreeMap<SlotId, TopicIdPartition>,
+    slots: BTreeMap<TopicIdPartition, SlotId>,
     /// Partitions whose readiness may have changed.
-    woken: SortedSet<SlotId>,
-    ready: SortedMap<TopicIdPartition, FetchPosition>,
-    soon: SortedSet<SlotId>,
+    woken: BTreeSet<SlotId>,
+    ready: BTreeMap<TopicIdPartition, FetchPosition>,
+    soon: BTreeSet<SlotId>,
     /// Partitions whose entry in the session may be out of date.
-    changed: SortedSet<TopicIdPartition>,
+    changed: BTreeSet<TopicIdPartition>,
     /// The positions last sent to the leader's session.
-    sent: SortedMap<TopicIdPartition, FetchPosition>,
+    sent: BTreeMap<TopicIdPartition, FetchPosition>,
     session: Session,
     in_flight: Option<u64>,
-    queries: SortedMap<u64, (SlotId, LeaderOffsetQuery)>,
+    queries: BTreeMap<u64, (SlotId, LeaderOffsetQuery)>,
     number: u64,
     retry_at: Option<Instant>,
     hold_until: Option<Instant>,
@@ -146,16 +144,16 @@ impl Fetcher {
     pub fn new(config: ReplicationConfig) -> Self {
         Self {
             config,
-            followed: SortedMap::new(),
-            slots: SortedMap::new(),
-            woken: SortedSet::new(),
-            ready: SortedMap::new(),
-            soon: SortedSet::new(),
-            changed: SortedSet::new(),
-            sent: SortedMap::new(),
+            followed: BTreeMap::new(),
+            slots: BTreeMap::new(),
+            woken: BTreeSet::new(),
+            ready: BTreeMap::new(),
+            soon: BTreeSet::new(),
+            changed: BTreeSet::new(),
+            sent: BTreeMap::new(),
             session: Session::default(),
             in_flight: None,
-            queries: SortedMap::new(),
+            queries: BTreeMap::new(),
             number: 0,
             retry_at: None,
             hold_until: None,
@@ -304,7 +302,7 @@ impl Fetcher {
     /// Computes the partitions to update in the session, and those to forget.
     fn difference(
         &mut self,
-        changed: SortedSet<TopicIdPartition>,
+        changed: BTreeSet<TopicIdPartition>,
     ) -> (Vec<ReplicaFetchPartition>, Vec<TopicIdPartition>) {
         let (mut wanted, mut forgotten) = (Vec::new(), Vec::new());
         for partition in changed {
@@ -340,7 +338,7 @@ impl Fetcher {
         let is_full = self.session.is_full();
         let is_known = |(partition, _): &(TopicIdPartition, _)| self.sent.contains_key(partition);
         let all_known = response.partitions.iter().all(is_known);
-        let responded: SortedSet<_> = response.partitions.iter().map(|(key, _)| *key).collect();
+        let responded: BTreeSet<_> = response.partitions.iter().map(|(key, _)| *key).collect();
         let all_responded = !is_full || responded.len() == self.sent.len();
         if !all_known || !all_responded || responded.len() != response.partitions.len() {
             // Leader and follower disagree about the session's contents.

@@ -1,14 +1,16 @@
 //! The fetchers of this broker, one for each leader that any of its partitions follows.
 
+use std::collections::BTreeMap;
+
 use super::{Fetcher, FetcherRequest, Readiness, ReplicationConfig, SlotId, TopicIdPartition};
-use crate::{ids::NodeId, sorted::SortedMap, time::Instant};
+use crate::{ids::NodeId, time::Instant};
 
 /// Assigns each follower partition to its leader's fetcher.
 #[derive(Debug)]
 pub struct Fetchers {
     config: ReplicationConfig,
-    by_leader: SortedMap<NodeId, Fetcher>,
-    leaders: SortedMap<SlotId, NodeId>,
+    by_leader: BTreeMap<NodeId, Fetcher>,
+    leaders: BTreeMap<SlotId, NodeId>,
 }
 
 impl Fetchers {
@@ -17,8 +19,8 @@ impl Fetchers {
     pub const fn new(config: ReplicationConfig) -> Self {
         Self {
             config,
-            by_leader: SortedMap::new(),
-            leaders: SortedMap::new(),
+            by_leader: BTreeMap::new(),
+            leaders: BTreeMap::new(),
         }
     }
 

@@ -1,6 +1,8 @@
 //! Tracks the registered brokers' epochs and ISR eligibility.
 
-use crate::{ids::NodeId, sorted::SortedMap};
+use std::collections::BTreeMap;
+
+use crate::ids::NodeId;
 
 /// One registered broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,8 +16,8 @@ pub struct KnownBroker {
 /// The registered brokers, as far as the metadata was applied here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownBrokers {
-    brokers: SortedMap<NodeId, KnownBroker>,
-    racks: SortedMap<NodeId, Option<String>>,
+    brokers: BTreeMap<NodeId, KnownBroker>,
+    racks: BTreeMap<NodeId, Option<String>>,
 }
 
 impl KnownBrokers {
@@ -63,7 +65,7 @@ impl FromIterator<(NodeId, KnownBroker)> for KnownBrokers {
     fn from_iter<I: IntoIterator<Item = (NodeId, KnownBroker)>>(brokers: I) -> Self {
         Self {
             brokers: brokers.into_iter().collect(),
-            racks: SortedMap::new(),
+            racks: BTreeMap::new(),
         }
     }
 }

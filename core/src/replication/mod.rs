@@ -81,16 +81,5 @@ pub(crate) use throttle::{ByteRateLimiter, RateLimit};
 
 pub use crate::event::PayloadFault;
 
-// Released names.
-#[doc(hidden)]
-pub use self::{
-    AlterPartitionCall as AlterPartitionAsk, AppendRejection as AppendRefusal,
-    FetchRejection as FetchRefusal, FetcherRequest as FetcherAsk, FlushPolicy as FlushRule,
-    ForeignDirectory as ForeignFolder, IsrResponse as IsrAnswer,
-    LeaderOffsetQuery as OffsetQuestion, LeaderOffsetRequest as OffsetAsk,
-    PartitionAction as PartitionDuty, ReplicaFetchPartition as FetchWant,
-    ReplicaFetchRequest as FetchAsk, ReplicaFetchResponse as FetchAnswer,
-    SessionResponse as SessionAnswer,
-};
 #[doc(inline)]
 pub use crate::ids::TopicIdPartition;

@@ -1,5 +1,7 @@
 //! Converts between this module's types and Kafka's Fetch, ListOffsets and AlterPartition messages.
 
+use std::collections::BTreeMap;
+
 use super::{
     AlterPartitionCall, EpochEnd, FetchedPartition, LeaderOffset, LeaderOffsetRequest,
     PartitionAltered, ReplicaFetchRequest, ReplicaFetchResponse, TopicIdPartition,
@@ -17,7 +19,6 @@ use crate::{
         },
         private::RemovalOffset,
     },
-    sorted::SortedMap,
 };
 
 /// The version of Fetch that followers send.
@@ -51,7 +52,7 @@ pub struct Follower {
 /// Builds a Fetch request.
 #[must_use]
 pub fn fetch_request(follower: &Follower, request: &ReplicaFetchRequest) -> FetchRequestData {
-    let mut topics: SortedMap<Uuid, Vec<fetch_request::FetchPartition>> = SortedMap::new();
+    let mut topics: BTreeMap<Uuid, Vec<fetch_request::FetchPartition>> = BTreeMap::new();
     for want in &request.wanted {
         let position = &want.position;
         let partition = fetch_request::FetchPartition::default()
@@ -68,7 +69,7 @@ pub fn fetch_request(follower: &Follower, request: &ReplicaFetchRequest) -> Fetc
             .or_default()
             .push(partition);
     }
-    let mut forgotten: SortedMap<Uuid, Vec<i32>> = SortedMap::new();
+    let mut forgotten: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
     for partition in &request.forgotten {
         forgotten
             .entry(partition.topic_id)
@@ -121,8 +122,8 @@ pub fn fetch_answer(response: FetchResponseData) -> ReplicaFetchResponse {
 }
 
 /// Reads the removal offsets of the partitions that were fetched from below them.
-pub(crate) fn removals(response: &FetchResponseData) -> SortedMap<TopicIdPartition, Removals> {
-    let mut removals = SortedMap::new();
+pub(crate) fn removals(response: &FetchResponseData) -> BTreeMap<TopicIdPartition, Removals> {
+    let mut removals = BTreeMap::new();
     for topic in &response.responses {
         for partition in &topic.partitions {
             let Some(RemovalOffset { end, swaps }) = RemovalOffset::read(partition) else {
@@ -207,7 +208,7 @@ pub fn alter_request(
     broker_epoch: i64,
     request: &AlterPartitionCall,
 ) -> AlterPartitionRequestData {
-    let mut topics: SortedMap<Uuid, Vec<alter_partition_request::PartitionData>> = SortedMap::new();
+    let mut topics: BTreeMap<Uuid, Vec<alter_partition_request::PartitionData>> = BTreeMap::new();
     for alteration in &request.alterations {
         let proposal = &alteration.proposal;
         let member = |member: &super::IsrMember| {

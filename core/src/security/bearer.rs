@@ -2,14 +2,13 @@
 //!
 //! The driver fetches the issuer's keys and provides them as a [`TokenVerifier`]. Every other check is made here.
 
-use std::{fmt, panic::RefUnwindSafe, sync::Arc};
+use std::{collections::BTreeMap, fmt, panic::RefUnwindSafe, sync::Arc};
 
 pub(super) use seedlog_wire::security::bearer::parse;
 
 use super::{Mechanism, protocol::mechanism_setting};
 use crate::{
     config::{OverrideMap, broker_keys},
-    sorted::SortedMap,
     time::{Instant, Now},
 };
 
@@ -76,7 +75,7 @@ pub(crate) struct TokenPolicy {
     subject_claim: String,
     keys: Option<Arc<dyn TokenVerifier>>,
     /// When the first fetch after each unknown key appeared ended.
-    unknown_keys: SortedMap<KeyName, Option<Instant>>,
+    unknown_keys: BTreeMap<KeyName, Option<Instant>>,
 }
 
 impl TokenPolicy {
@@ -103,7 +102,7 @@ impl TokenPolicy {
                 .unwrap_or("sub")
                 .to_owned(),
             keys: None,
-            unknown_keys: SortedMap::new(),
+            unknown_keys: BTreeMap::new(),
         })
     }
 

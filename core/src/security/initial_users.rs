@@ -1,5 +1,7 @@
 //! `seedlog.scram.initial.users`: the credentials of a new cluster, in the syntax of `kafka-storage format --add-scram`.
 
+use std::collections::BTreeMap;
+
 use seedlog_wire::properties::is_curly_quote;
 
 use super::{
@@ -8,10 +10,7 @@ use super::{
     messages::{decode, encode},
     scram::nonce,
 };
-use crate::{
-    config::{OverrideMap, broker_keys},
-    sorted::SortedMap,
-};
+use crate::config::{OverrideMap, broker_keys};
 
 pub(super) const PROPERTY: &str = broker_keys::SEEDLOG_SCRAM_INITIAL_USERS.name();
 
@@ -106,7 +105,7 @@ fn next_user<'a>(text: &mut &'a str) -> Result<User<'a>, &'static str> {
     let Ok(Mechanism::Scram(scram)) = Mechanism::parse(mechanism) else {
         return Err(FORM);
     };
-    let mut fields = SortedMap::new();
+    let mut fields = BTreeMap::new();
     *text = loop {
         let (name, tail) = rest.split_once('=').ok_or(FORM)?;
         let (value, tail) = match tail.strip_prefix('"') {
@@ -125,7 +124,7 @@ fn next_user<'a>(text: &mut &'a str) -> Result<User<'a>, &'static str> {
     user(scram, fields).ok_or(FORM)
 }
 
-fn user<'a>(scram: Scram, mut fields: SortedMap<&'a str, &'a str>) -> Option<User<'a>> {
+fn user<'a>(scram: Scram, mut fields: BTreeMap<&'a str, &'a str>) -> Option<User<'a>> {
     let salt = match fields.remove("salt") {
         Some(salt) => Some(decode(salt)?),
         None => None,

@@ -1,5 +1,7 @@
 //! The SASL settings of a node: for each listener, and for its connections to other nodes.
 
+use std::collections::BTreeMap;
+
 use super::{
     Credential, ITERATIONS, Login, Mechanism, Scram, SecurityProtocol,
     bearer::TokenPolicy,
@@ -15,7 +17,6 @@ use crate::{
     boundary::BrokerConfig,
     config::{OverrideMap, broker_keys},
     protocol::FrameLimits,
-    sorted::SortedMap,
 };
 
 /// Kafka's default mechanism, which is not supported.
@@ -25,7 +26,7 @@ const DEFAULT_MECHANISM: &str = "GSSAPI";
 pub(crate) struct ListenerSecurity {
     pub(crate) protocol: SecurityProtocol,
     /// The enabled mechanisms, each with its session lifetime in milliseconds; 0 is unlimited.
-    pub(crate) mechanisms: SortedMap<Mechanism, u64>,
+    pub(crate) mechanisms: BTreeMap<Mechanism, u64>,
     pub(crate) failure_delay_ms: u64,
     pub(crate) tokens: Option<TokenPolicy>,
     /// `sasl.server.max.receive.size`.
@@ -33,7 +34,7 @@ pub(crate) struct ListenerSecurity {
     /// The user as which this node logs in to the same listener of other nodes.
     pub(crate) node_user: Option<String>,
     /// The SHA-256 of each PLAIN user's password.
-    pub(super) plain_digests: Secret<SortedMap<String, Vec<u8>>>,
+    pub(super) plain_digests: Secret<BTreeMap<String, Vec<u8>>>,
     /// Stored credentials are readable only once the quorum has a leader, so a controller also accepts its own SCRAM login.
     quorum_user: Option<(String, Scram, Credential)>,
 }

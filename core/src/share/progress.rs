@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use crate::{ids::Offset, sorted::StableSort};
+use crate::ids::Offset;
 
 /// The start offset of a share partition that no leader has served yet.
 pub(crate) const UNSET: Offset = -1;
@@ -84,7 +84,7 @@ impl Progress {
 
     /// Returns `None` if batches overlap.
     pub(crate) fn new(start: Offset, mut batches: Vec<StateBatch>) -> Option<Self> {
-        batches.stable_sort_by_key(|batch| batch.offsets.start);
+        batches.sort_by_key(|batch| batch.offsets.start);
         let is_disjoint = batches.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start);
         let mut progress = Self::at(start.max(UNSET));
         batches.into_iter().for_each(|batch| progress.push(batch));

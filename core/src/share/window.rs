@@ -10,7 +10,7 @@
 //!
 //! With a dead-letter topic, a record that is rejected or at its delivery limit is archiving until its dead letter is committed.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use super::{
     Claim, DeliveryState, Isolation, Progress, ShareSettings, StateBatch,
@@ -20,7 +20,6 @@ use super::{
 use crate::{
     ids::{ConnectionId, Offset},
     protocol::ErrorCode,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -41,14 +40,14 @@ pub(crate) struct Undeliverable {
 pub(crate) struct Window {
     start: Offset,
     /// By first offset, without gaps from `start` on.
-    spans: SortedMap<Offset, Span>,
+    spans: BTreeMap<Offset, Span>,
 }
 
 impl Window {
     pub(crate) fn new(progress: &Progress) -> Self {
         let mut window = Self {
             start: progress.start(),
-            spans: SortedMap::new(),
+            spans: BTreeMap::new(),
         };
         for batch in progress.batches() {
             window.extend_to(batch.offsets.start);

@@ -158,7 +158,6 @@ pub struct StorageQueue {
     next_file: u64,
     next_op: u64,
     record: Option<RecordWrite>,
-    record_buffer: RecordBuffer,
 }
 
 impl StorageQueue {
@@ -183,7 +182,7 @@ impl StorageQueue {
     pub fn pop(&mut self) -> Option<StorageOp> {
         let op = self.pop_unassembled()?;
         Some(match self.take_record(op.id) {
-            Some(record) => record.into_op(&mut self.record_buffer),
+            Some(record) => record.into_op(&mut RecordBuffer::default()),
             None => op,
         })
     }

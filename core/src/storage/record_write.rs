@@ -101,12 +101,4 @@ impl StorageQueue {
     pub(crate) fn take_record(&mut self, id: OpId) -> Option<RecordWrite> {
         self.record.take_if(|record| record.id == id)
     }
-
-    pub(crate) const fn record_buffer(&mut self) -> &mut RecordBuffer {
-        &mut self.record_buffer
-    }
-
-    pub(crate) fn free_record_buffer(&mut self) {
-        self.record_buffer.free_spare();
-    }
 }

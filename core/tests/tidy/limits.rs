@@ -97,24 +97,7 @@ pub(crate) const FENCES: &[(&str, &[&str])] = &[
     ("bincode::", &["core/src/controller/records"]),
 ];
 
-/// Parts of the boundary that releases up to 0.3.0 had, and their replacements. A driver of the broker cannot do without a
-/// variant that is listed here, and other machines have none of these names.
-pub(crate) const RELEASED_BOUNDARY: &[(&str, &str)] = &[
-    ("Input::Closed", "Call"),
-    ("Input::Storage", "Call"),
-    ("Output::Storage", "Effect"),
-    ("Output::Stopped", "Effect"),
-    ("CompressedProduce", "CheckedFrame"),
-    ("handle_prevalidated", "Call::CheckedFrame"),
-    ("broker.on_fsync_progress", "Call::FsyncProgress"),
-    ("broker.on_store_result", "Call::Store"),
-    ("broker.on_peer_certificate", "Call::PeerCertificate"),
-    ("broker.set_token_keys", "Call::TokenKeys"),
-    ("set_volume", "Call::Volume"),
-    ("next_entry", "next_item"),
-];
-
-/// The released lookups of a config, when they are given a literal name.
+/// The lookups of a config by name. With a literal name, a typed handle does the job and cannot be misspelt.
 pub(crate) const LOOKUPS_BY_NAME: &[&str] = &[
     "broker_number(\"",
     "broker_value(\"",

@@ -201,43 +201,6 @@ fn replaceable_crates_stay_behind_their_module() {
 }
 
 #[test]
-fn only_the_wrappers_use_the_released_boundary() {
-    let mut faults = Faults::default();
-    let roots = [
-        "core/src/",
-        "node/server/src/",
-        "node/commands/src/replay/",
-        "sim/src/",
-    ];
-    for source in rust_sources() {
-        let name = &source.name;
-        // The simulator's trait `Node` is released with these types too.
-        let is_wrapper = name.contains("/released")
-            || ["sim/src/node.rs", "sim/src/broker.rs"].contains(&name.as_str());
-        if is_wrapper || name.contains("tests") || !roots.iter().any(|root| name.starts_with(root))
-        {
-            continue;
-        }
-
-        // Comments may name them, and so may the tests at the end of a file.
-        let code = source.code().take_while(|(_, line)| *line != "mod tests {");
-        for (number, line) in code {
-            for (old, new) in limits::RELEASED_BOUNDARY {
-                if names(line, old) && !line.contains("released::") && !line.starts_with("pub use ")
-                {
-                    faults.add(
-                        name,
-                        number,
-                        &format!("`{old}` is for other programs: use `{new}`"),
-                    );
-                }
-            }
-        }
-    }
-    faults.none();
-}
-
-#[test]
 fn settings_are_read_by_their_handles() {
     let mut faults = Faults::default();
     let is_broker =

@@ -227,19 +227,6 @@ impl fmt::Debug for TopicIdPartition {
     }
 }
 
-// Some released signatures have the pair.
-impl From<(Uuid, i32)> for TopicIdPartition {
-    fn from((topic_id, partition): (Uuid, i32)) -> Self {
-        Self::new(topic_id, partition)
-    }
-}
-
-impl From<TopicIdPartition> for (Uuid, i32) {
-    fn from(key: TopicIdPartition) -> Self {
-        (key.topic_id, key.partition)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

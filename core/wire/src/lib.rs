@@ -17,6 +17,4 @@ pub mod properties;
 pub mod protocol;
 #[doc(hidden)]
 pub mod security;
-#[doc(hidden)]
-pub mod sorted;
 pub mod time;

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use seedlog_core::sorted::StableSort;
-
 use super::{
     TestArgs,
     history::{Event, History},
@@ -76,7 +74,7 @@ impl Activity {
                 .iter()
                 .filter(|(_, it)| !it.fetches.is_empty()),
         );
-        read.stable_sort_by_key(|(partition, _)| !partition.is_in(&args.workload.input_topics()));
+        read.sort_by_key(|(partition, _)| !partition.is_in(&args.workload.input_topics()));
         let owners = read.iter().take(PARTITIONS_MAX).map(|(partition, it)| {
             let mut lane = [0; SLICES];
             it.fetches

@@ -1,9 +1,9 @@
 //! The command line of `seedlog test`.
 
-use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{builder::ArgPredicate, value_parser};
-use seedlog_core::{registry, sorted::SortedSet};
+use seedlog_core::registry;
 use seedlog_server::faults::http::loopback_address;
 
 use super::{
@@ -286,7 +286,7 @@ impl TestArgs {
             Err("--listen needs --instances 1, because their addresses tell instances apart")
         } else if self.sasl.is_some() && self.login().is_none() {
             Err("--sasl needs USER:PASSWORD")
-        } else if SortedSet::from_iter(&proxies).len() < proxies.len() {
+        } else if BTreeSet::from_iter(&proxies).len() < proxies.len() {
             Err("each --proxy needs its own NAME")
         } else if self.faults.only.iter().any(|fault| {
             fault.is_proxied() && self.faults.proxies.is_empty()

@@ -1,8 +1,7 @@
 //! Sizes the long backlog from the application's pace and its own limits.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
-use seedlog_core::sorted::{SortedSet, StableSort};
 use serde_json::{Value, json};
 
 use super::{TestArgs, history::History, judge::Library, limits::Limit, timing::Timing};
@@ -92,7 +91,7 @@ impl Sizing {
                 is_input_slow: timing.is_input_slow,
             })
         }));
-        needs.stable_sort_by_key(|it| it.records);
+        needs.sort_by_key(|it| it.records);
 
         let fitting = DEFAULT_BYTES_MAX / record_bytes.max(1) / workload.inputs.len().max(1);
         Self {
@@ -137,7 +136,7 @@ impl Sizing {
 /// make it exceed that limit.
 fn batches(
     limit: Limit,
-    libraries: &SortedSet<Library>,
+    libraries: &BTreeSet<Library>,
     partitions: u32,
     workers: u32,
 ) -> Option<u32> {

@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, error::Error, net::SocketAddr, path::Path, sync
 use clap::ValueEnum;
 use seedlog_commands::{
     bootstrap::{Bootstrap, CommandError, unexpected},
-    extended_session::{ExtendedSession, check, wire},
+    session::{Session, check, wire},
     user::{Mechanism, set_password},
 };
 use seedlog_core::{
-    client::{AdminRequest, AdminResponse},
+    client::{AdminCall, AdminResult},
     protocol::messages::{
         AlterPartitionReassignmentsRequestData, ElectLeadersRequestData,
         IncrementalAlterConfigsRequestData, LeaveGroupRequestData,
@@ -17,7 +17,6 @@ use seedlog_core::{
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         leave_group_request::MemberIdentity,
     },
-    sorted::StableSort,
 };
 use seedlog_server::{
     client::Admin,
@@ -100,7 +99,7 @@ pub(crate) async fn start(
     let cluster = Cluster::start_observed(args.brokers, &settings, listeners, Some(recorder))?;
     if let Some(login) = args.login() {
         set_password(
-            &mut ExtendedSession::new(&bootstrap(&cluster))?,
+            &mut Session::new(&bootstrap(&cluster))?,
             login,
             Mechanism::value_variants(),
             SCRAM_ITERATIONS,
@@ -171,9 +170,8 @@ pub(crate) async fn forward(socket: TcpListener, addresses: String) {
 /// Ends a member's session now. If that fails, its session timeout does it.
 pub(crate) async fn expire(bootstrap: Bootstrap, member: Member) {
     let attempt = || async {
-        let (mut session, group) = (ExtendedSession::new(&bootstrap)?, member.group.clone());
-        let AdminResponse::Group(group) =
-            session.call(AdminRequest::DescribeGroup { group }).await?
+        let (mut session, group) = (Session::new(&bootstrap)?, member.group.clone());
+        let AdminResult::Group(group) = session.call(AdminCall::DescribeGroup { group }).await?
         else {
             return Err(unexpected());
         };
@@ -197,7 +195,7 @@ pub(crate) async fn expire(bootstrap: Bootstrap, member: Member) {
 /// Spreads the leaderships, which faults on brokers gather on one.
 pub(crate) async fn elect_preferred_leaders(bootstrap: Bootstrap) -> Result<(), CommandError> {
     let (mut session, request) = (
-        ExtendedSession::new(&bootstrap)?,
+        Session::new(&bootstrap)?,
         ElectLeadersRequestData::default(),
     );
     session
@@ -218,7 +216,7 @@ pub(crate) async fn prefer_leaders_in_turn(
         .into_iter()
         .map(|(index, partition)| {
             let mut replicas = Vec::from_iter(partition.replicas.iter().map(|it| it.0));
-            replicas.stable_sort();
+            replicas.sort();
             let turn = index.unsigned_abs() as usize % replicas.len().max(1);
             replicas.rotate_left(turn);
             ReassignablePartition::default()
@@ -230,7 +228,7 @@ pub(crate) async fn prefer_leaders_in_turn(
         .with_partitions(partitions.collect());
     let request = AlterPartitionReassignmentsRequestData::default().with_topics(vec![topic]);
 
-    let mut session = ExtendedSession::new(&bootstrap)?;
+    let mut session = Session::new(&bootstrap)?;
     session
         .request(None, &request, |it| {
             check(it.error_code, it.error_message.as_ref())
@@ -259,7 +257,7 @@ pub(crate) async fn configure_share_group(
         .with_resource_name(wire(group))
         .with_configs(configs.into());
     let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
-    let mut session = ExtendedSession::new(&bootstrap)?;
+    let mut session = Session::new(&bootstrap)?;
     let response = session.request(None, &request, |response| {
         response
             .responses
@@ -275,9 +273,9 @@ pub(crate) async fn share_offsets(
     group: String,
     topic: &str,
 ) -> Option<BTreeMap<i32, i64>> {
-    let mut session = ExtendedSession::new(&bootstrap).ok()?;
-    let AdminResponse::ShareOffsets(offsets) = session
-        .call(AdminRequest::FetchShareOffsets { group })
+    let mut session = Session::new(&bootstrap).ok()?;
+    let AdminResult::ShareOffsets(offsets) = session
+        .call(AdminCall::FetchShareOffsets { group })
         .await
         .ok()?
     else {
@@ -308,9 +306,9 @@ pub(crate) async fn owned_partitions(
     bootstrap: Bootstrap,
     group: String,
 ) -> Option<Vec<Partition>> {
-    let mut session = ExtendedSession::new(&bootstrap).ok()?;
-    let AdminResponse::Group(group) = session
-        .call(AdminRequest::DescribeGroup { group })
+    let mut session = Session::new(&bootstrap).ok()?;
+    let AdminResult::Group(group) = session
+        .call(AdminCall::DescribeGroup { group })
         .await
         .ok()?
     else {

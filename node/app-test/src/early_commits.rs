@@ -1,8 +1,9 @@
 //! Finds the commits that pass a record whose output the application has not sent yet.
 
-use std::time::Duration;
-
-use seedlog_core::sorted::{SortedMap, SortedSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::{
     history::{Commit, CommitKind, History, IN_FLIGHT, Id, Partition},
@@ -23,7 +24,7 @@ fn commit_and_output_times(
     history: &History,
     input: &InputIds,
 ) -> Vec<(Duration, Option<Duration>)> {
-    let mut first_writes: SortedMap<Id, Duration> = SortedMap::new();
+    let mut first_writes: BTreeMap<Id, Duration> = BTreeMap::new();
     for write in history.held.iter().chain(&history.writes) {
         for id in &write.content.ids {
             let at = first_writes.entry(*id).or_insert(write.at);
@@ -73,13 +74,13 @@ pub(crate) struct Gap {
 /// Follows the history as it grows. Each look costs only what is new, so that it can be frequent.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
-    written: SortedSet<Id>,
+    written: BTreeSet<Id>,
     writes_seen: usize,
     /// The unwritten ids in the requests that a fault has held.
-    held: SortedSet<Id>,
+    held: BTreeSet<Id>,
     held_seen: usize,
-    passed: SortedMap<Partition, i64>,
-    gaps: SortedMap<Id, Gap>,
+    passed: BTreeMap<Partition, i64>,
+    gaps: BTreeMap<Id, Gap>,
     /// Some records never get an output, so only a held request proves that one is outstanding.
     is_filtering: bool,
 }

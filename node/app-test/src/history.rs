@@ -1,14 +1,13 @@
 //! The application's writes, fetches and commits, as the brokers saw them.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fmt,
     hash::{DefaultHasher, Hash, Hasher},
     ops::Range,
     sync::Arc,
     time::Duration,
 };
-
-use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
 
 use super::{incarnation::Incarnation, judge::Library, limits::Limits};
 
@@ -83,14 +82,14 @@ impl Content {
         key.hash(&mut hasher);
         let key_hash = key.map(|_| hasher.finish());
         value.hash(&mut hasher);
-        let ids: SortedSet<Id> = key
+        let ids: BTreeSet<Id> = key
             .into_iter()
             .chain(value)
             .chain(headers)
             .flat_map(Id::all_in)
             .collect();
         let mut in_value = Vec::from_iter(Id::all_in(value.unwrap_or_default()));
-        in_value.stable_sort();
+        in_value.sort();
         Self {
             repeats: in_value
                 .chunk_by(Id::eq)
@@ -189,21 +188,21 @@ pub(crate) enum Event {
 pub(crate) struct Consumption {
     /// The lowest fetch offset, and the latest of each instance.
     pub(crate) start: Option<i64>,
-    pub(crate) positions: SortedMap<u16, i64>,
+    pub(crate) positions: BTreeMap<u16, i64>,
     pub(crate) fetches: Vec<Fetch>,
     pub(crate) commits: Vec<Commit>,
     /// The latest committed offset of each group.
-    pub(crate) groups: SortedMap<String, i64>,
+    pub(crate) groups: BTreeMap<String, i64>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     pub(crate) writes: Vec<Write>,
-    pub(crate) consumed: SortedMap<Partition, Consumption>,
+    pub(crate) consumed: BTreeMap<Partition, Consumption>,
     /// The instances that have sent a request.
-    pub(crate) connected: SortedSet<u16>,
+    pub(crate) connected: BTreeSet<u16>,
     /// The APIs that they have called.
-    pub(crate) apis: SortedSet<&'static str>,
+    pub(crate) apis: BTreeSet<&'static str>,
     /// Whether a consumer has joined a group or looked up its offsets.
     pub(crate) uses_groups: bool,
     /// The time and the instance of each exit or kill.
@@ -211,13 +210,13 @@ pub(crate) struct History {
     pub(crate) events: Vec<(Duration, u16, Event)>,
     /// Writes that a fault kept from the broker. Those that it delivered later are in `writes` too.
     pub(crate) held: Vec<Write>,
-    pub(crate) incarnations: SortedMap<u16, Incarnation>,
-    pub(crate) share_groups: SortedSet<String>,
+    pub(crate) incarnations: BTreeMap<u16, Incarnation>,
+    pub(crate) share_groups: BTreeSet<String>,
     /// The API in which a share consumer last acknowledged records.
     pub(crate) share_commit_api: Option<&'static str>,
     /// Each group's generations or epochs in which a member got an assignment.
-    pub(crate) generations: SortedSet<(String, i32)>,
-    pub(crate) libraries: SortedSet<Library>,
+    pub(crate) generations: BTreeSet<(String, i32)>,
+    pub(crate) libraries: BTreeSet<Library>,
     pub(crate) limits: Limits,
 }
 
@@ -265,7 +264,7 @@ impl History {
     }
 
     /// Returns the groups of the processes that run.
-    pub(crate) fn live_groups(&self) -> SortedSet<String> {
+    pub(crate) fn live_groups(&self) -> BTreeSet<String> {
         self.incarnations
             .values()
             .flat_map(|it| it.groups.clone())
@@ -343,7 +342,7 @@ impl History {
     pub(crate) fn identity(
         &self,
     ) -> impl Fn(&Partition, &Content) -> (Partition, u64, Option<i64>) {
-        let mut is_acknowledged = SortedMap::new();
+        let mut is_acknowledged = BTreeMap::new();
         for write in &self.writes {
             is_acknowledged
                 .entry((write.partition.clone(), write.content.hash))
@@ -372,7 +371,7 @@ impl History {
             .any(|write| write.producer == Producer::Transactional)
     }
 
-    pub(crate) fn topics(&self) -> SortedSet<Arc<str>> {
+    pub(crate) fn topics(&self) -> BTreeSet<Arc<str>> {
         let partitions = self
             .writes
             .iter()
@@ -419,7 +418,7 @@ impl Consumption {
             .filter(|it| selects(it))
             .map(|it| it.offsets.clone())
             .collect();
-        ranges.stable_sort_by_key(|range| range.start);
+        ranges.sort_by_key(|range| range.start);
         // With the highest end so far in each range, the last that starts at or before an offset decides.
         for index in 1..ranges.len() {
             ranges[index].end = ranges[index].end.max(ranges[index - 1].end);

@@ -1,8 +1,6 @@
 //! Tracks the requests and connections of an instance's current process.
 
-use std::{sync::Arc, time::Duration};
-
-use seedlog_core::sorted::SortedSet;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Incarnation {
@@ -10,14 +8,14 @@ pub(crate) struct Incarnation {
     pub(crate) since: Duration,
     /// Each of its open connections holds a clone.
     pub(crate) connections: Arc<()>,
-    pub(crate) groups: SortedSet<String>,
-    pub(crate) members: SortedSet<Member>,
+    pub(crate) groups: BTreeSet<String>,
+    pub(crate) members: BTreeSet<Member>,
     /// Its last request, apart from those that a client library sends in the background.
     pub(crate) last_request: Option<(Duration, &'static str)>,
     /// Its last fetch or successful heartbeat: a member without partitions has only the latter.
     pub(crate) last_poll: Option<Duration>,
     /// The groups in which it waits for the other members.
-    pub(crate) joining: SortedSet<String>,
+    pub(crate) joining: BTreeSet<String>,
     /// When it last sent records or offsets, and how often it has.
     pub(crate) last_output: Duration,
     pub(crate) outputs: usize,

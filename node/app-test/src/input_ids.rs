@@ -1,16 +1,14 @@
 //! Where each id is in the input topics.
 
-use std::ops::Range;
-
-use seedlog_core::sorted::SortedMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use super::history::{Id, Partition};
 
 #[derive(Debug, Default)]
 pub(crate) struct InputIds {
-    ids: SortedMap<(Partition, i64), Id>,
+    ids: BTreeMap<(Partition, i64), Id>,
     /// An id that is in several topics has the position that was learnt first.
-    positions: SortedMap<Id, (Partition, i64)>,
+    positions: BTreeMap<Id, (Partition, i64)>,
 }
 
 impl InputIds {

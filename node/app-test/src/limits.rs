@@ -1,8 +1,8 @@
 //! The timeouts that the application's requests declare, and the moments at which it exceeded one.
 
-use std::{ops::Range, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-use seedlog_core::{protocol::ErrorCode, sorted::SortedMap};
+use seedlog_core::protocol::ErrorCode;
 
 use super::history::{Event, History};
 
@@ -59,7 +59,7 @@ pub(crate) struct RejectedCommit {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Limits {
     /// The lowest value of each.
-    declared: SortedMap<Limit, Duration>,
+    declared: BTreeMap<Limit, Duration>,
     overruns: Vec<Overrun>,
     rejected_commits: Vec<RejectedCommit>,
 }

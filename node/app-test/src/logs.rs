@@ -1,8 +1,11 @@
 //! Reads the topics' records at the end of a run.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
-use seedlog_core::sorted::{SortedMap, SortedSet};
 use seedlog_server::client::{Client, ErrorCode, Message, Result};
 use tokio::time::{self, Instant};
 
@@ -14,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
-    pub(crate) records: SortedMap<i64, Stored>,
+    pub(crate) records: BTreeMap<i64, Stored>,
     /// The high watermark.
     pub(crate) end: i64,
 }
@@ -32,7 +35,7 @@ impl Log {
     }
 }
 
-pub(crate) type Logs = SortedMap<Partition, Log>;
+pub(crate) type Logs = BTreeMap<Partition, Log>;
 
 /// Reads the topics that still exist, at least as far as the history reaches.
 pub(crate) async fn read(
@@ -108,7 +111,7 @@ async fn read_topic(client: &Client, topic: &Arc<str>, history: &History) -> Res
             .with("isolation.level", "read_uncommitted")
             .read_to_end(topic)
             .await?;
-        let left: SortedSet<_> = left.iter().map(|it| (it.partition, it.offset)).collect();
+        let left: BTreeSet<_> = left.iter().map(|it| (it.partition, it.offset)).collect();
         for (partition, log) in &mut logs {
             log.records
                 .retain(|offset, it| !it.is_aborted || left.contains(&(partition.index, *offset)));

@@ -9,7 +9,6 @@ use std::{
 
 use clap::Args as _;
 use seedlog_commands::output::print_note;
-use seedlog_core::sorted::StableSort;
 use toml::{Table, Value};
 
 use super::TestArgs;
@@ -46,7 +45,7 @@ impl Options {
                 read_file(&path).map_err(|error| format!("{}: {error}", path.display()))?;
             stored.0.retain(|(name, _)| !options.has(name));
             options.0.append(&mut stored.0);
-            options.0.stable_sort_by_key(|(name, _)| name == COMMAND);
+            options.0.sort_by_key(|(name, _)| name == COMMAND);
             print_note(format_args!("options from {}", path.display()));
         } else if !options.has("help") && options.has(COMMAND) == Path::new(DEFAULT_FILE).exists() {
             print_note(format_args!(

@@ -1,6 +1,6 @@
 //! Finds the records whose output comes after that of a later record of their partition, as in a worker pool.
 
-use seedlog_core::sorted::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     history::{CommitKind, History, Id, Partition, Write},
@@ -16,7 +16,7 @@ pub(crate) fn has_parallel_workers(history: &History, input: &InputIds) -> bool 
         return false;
     }
 
-    let (mut written, mut highest) = (SortedSet::new(), SortedMap::new());
+    let (mut written, mut highest) = (BTreeSet::new(), BTreeMap::new());
     history.writes.iter().any(|write| {
         // The ids within one record have no order.
         let first = write.content.ids.first().filter(|id| written.insert(**id));
@@ -32,10 +32,10 @@ pub(crate) fn has_parallel_workers(history: &History, input: &InputIds) -> bool 
 /// Follows the writes as they grow.
 #[derive(Debug, Default)]
 pub(crate) struct Overtakes {
-    written: SortedSet<Id>,
+    written: BTreeSet<Id>,
     writes_seen: usize,
     /// The highest offset of each input partition whose record has an output.
-    highest: SortedMap<Partition, i64>,
+    highest: BTreeMap<Partition, i64>,
 }
 
 impl Overtakes {

@@ -1,10 +1,9 @@
 //! Chooses the faults of a run from the table, and their order and details from the seed.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use seedlog_core::sorted::{SortedSet, StableSort};
 
 use super::{
     TestArgs,
@@ -22,8 +21,8 @@ const LATER_BUDGET: Duration = Duration::from_secs(200);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Coverage {
     /// Since the table was last exhausted.
-    attempted: SortedSet<Selector>,
-    fired: SortedSet<Selector>,
+    attempted: BTreeSet<Selector>,
+    fired: BTreeSet<Selector>,
 }
 
 impl Coverage {
@@ -59,7 +58,7 @@ pub(crate) fn choose(
     earlier: &Coverage,
 ) -> Vec<Entry> {
     let mut entries = Vec::from_iter(table.iter().filter(|it| !args.skips(it)));
-    entries.stable_sort_by_key(|it| (it.priority, stream(seed, &it.name, 0).random::<u64>()));
+    entries.sort_by_key(|it| (it.priority, stream(seed, &it.name, 0).random::<u64>()));
     if !args.faults.only.is_empty() {
         let named = args.faults.only.iter().flat_map(|it| named(&entries, it));
         return named.cloned().collect();
@@ -86,7 +85,7 @@ pub(crate) fn choose(
         (_, false) => fits(it),
     });
     // It makes the history large, and an application that does not catch up gets no further fault.
-    entries.stable_sort_by_key(|it| it.is(Incident::LongBacklog));
+    entries.sort_by_key(|it| it.is(Incident::LongBacklog));
     entries.into_iter().cloned().collect()
 }
 

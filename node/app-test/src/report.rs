@@ -1,9 +1,8 @@
 //! The verdict as text, JSON and JUnit XML.
 
-use std::{fmt, ops::Range, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, fmt, ops::Range, path::PathBuf, time::Duration};
 
 use seedlog_commands::output::escaped;
-use seedlog_core::sorted::SortedSet;
 use serde_json::{Value, json};
 
 use super::{
@@ -57,9 +56,9 @@ pub(crate) struct FaultReport {
     /// The ids that it fed a second time.
     pub(crate) duplicates: Vec<Id>,
     /// The ids in the requests that a proxy refused.
-    pub(crate) refused: SortedSet<Id>,
+    pub(crate) refused: BTreeSet<Id>,
     /// The instances whose calls it hit.
-    pub(crate) victims: SortedSet<u16>,
+    pub(crate) victims: BTreeSet<u16>,
     pub(crate) aftermath: Aftermath,
     pub(crate) detail: String,
     pub(crate) time: Range<Duration>,
@@ -129,7 +128,7 @@ pub(crate) struct RunReport {
     pub(crate) coverage: Coverage,
     pub(crate) untried: Untried,
     pub(crate) wait: Option<Wait>,
-    pub(crate) libraries: SortedSet<Library>,
+    pub(crate) libraries: BTreeSet<Library>,
     pub(crate) activity: Activity,
     pub(crate) exits: Vec<(u16, Exits)>,
     /// Holds the instances' output and the brokers' recordings, unless the run passed without --keep.

@@ -3,7 +3,6 @@
 use std::{fs, mem::discriminant};
 
 use seedlog_commands::output::print_note;
-use seedlog_core::sorted::StableSort;
 
 use super::{
     TestArgs,
@@ -50,7 +49,7 @@ pub(crate) async fn shrink(args: &TestArgs, failed: &RunReport) -> Result<Option
         );
     }
     let mut others = Vec::from_iter(failed.faults.iter().filter(|it| it.has_fired));
-    others.stable_sort_by_key(|it| it.kills == 0);
+    others.sort_by_key(|it| it.kills == 0);
     let suspected = candidates.len();
     candidates.extend(others.iter().map(|it| vec![it.entry.name.clone()]));
     let mut search = Search {

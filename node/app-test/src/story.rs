@@ -1,11 +1,12 @@
 //! Builds the history of one record for a violation report.
 
-use std::{ops::Range, time::Duration};
-
-use seedlog_core::{
-    protocol::ErrorCode,
-    sorted::{SortedMap, SortedSet, StableSort},
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
 };
+
+use seedlog_core::protocol::ErrorCode;
 
 use super::{
     history::{CommitKind, Consumption, Content, Event, History, Id, Producer, Write},
@@ -213,7 +214,7 @@ impl Story {
                 *instance == fetch.instance && (fetch.at..until).contains(at)
             })
         });
-        for (at, instance) in SortedSet::from_iter(ends) {
+        for (at, instance) in BTreeSet::from_iter(ends) {
             self.events
                 .push((*at, format!("the process of instance {instance} ended")));
             self.setbacks.push(*at);
@@ -222,7 +223,7 @@ impl Story {
 
     /// Adds the faults, and the first event of each kind since the last of them.
     fn with_fault(mut self, evidence: &Evidence<'_>) -> Self {
-        self.events.stable_sort();
+        self.events.sort();
         // A client's retries.
         self.events
             .dedup_by(|a, b| a.1 == b.1 && a.1.contains(" returned "));
@@ -255,19 +256,19 @@ impl Story {
                 first.map(|(at, instance, _)| (*at, format!("instance {instance} {text}"))),
             );
         }
-        self.events.stable_sort();
+        self.events.sort();
         self
     }
 
     /// Returns the fault of each setback; without one, the first fault during the story or the one before it. Each has the time at
     /// which to show it: a fault learns of its request a moment after the request has failed.
-    fn faults(&self, evidence: &Evidence<'_>, time: Range<Duration>) -> SortedMap<usize, Duration> {
+    fn faults(&self, evidence: &Evidence<'_>, time: Range<Duration>) -> BTreeMap<usize, Duration> {
         let fired = evidence
             .faults
             .iter()
             .enumerate()
             .filter(|(_, it)| it.has_fired);
-        let mut faults = SortedMap::new();
+        let mut faults = BTreeMap::new();
         for moment in &self.setbacks {
             let latest = fired
                 .clone()

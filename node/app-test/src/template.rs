@@ -1,11 +1,10 @@
 //! The values of the built-in input: --template, encoded with --schema.
 
-use std::{ops::RangeInclusive, str::FromStr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::RangeInclusive, str::FromStr, sync::Arc, time::Duration};
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use seedlog_commands::schema::Encoder;
-use seedlog_core::sorted::SortedMap;
 use seedlog_server::{
     client::schemas::{RegistryClient, RegistrySettings},
     embedded::Cluster,
@@ -19,7 +18,7 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct Template {
     text: Text,
     /// By input topic.
-    encoders: SortedMap<String, Arc<Encoder>>,
+    encoders: BTreeMap<String, Arc<Encoder>>,
 }
 
 impl Template {
@@ -31,7 +30,7 @@ impl Template {
         let workload = &args.workload;
         let mut template = Self {
             text: workload.template.clone(),
-            encoders: SortedMap::new(),
+            encoders: BTreeMap::new(),
         };
         // The client blocks the proxy's thread, so it connects to the brokers.
         let Some(urls) = cluster.schema_registry_url() else {
@@ -150,7 +149,7 @@ fn placeholder(piece: &str) -> Result<Option<(Part, &str)>, &'static str> {
 
 #[cfg(test)]
 mod tests {
-    use seedlog_core::sorted::SortedSet;
+    use std::collections::BTreeSet;
 
     use super::*;
 
@@ -159,7 +158,7 @@ mod tests {
         let text: Text = r#"{"a":{"id":"{id}"},"n":{int:-1..1},"c":"{one-of:x|y}",{int:7}}"#
             .parse()
             .unwrap();
-        let ends = SortedSet::from_iter((1..100).map(|id| {
+        let ends = BTreeSet::from_iter((1..100).map(|id| {
             let value = text.fill(Id(id));
             assert_eq!(value, text.fill(Id(id)));
             value

@@ -1,8 +1,11 @@
 //! What a quiet application does, and how often. The faults scale their waits to it.
 
-use std::{fmt, sync::Arc, time::Duration};
-
-use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+    time::Duration,
+};
 
 use super::history::{History, Id, Partition};
 
@@ -18,7 +21,7 @@ pub(crate) struct Timing {
     /// An upper bound on an instance's time per input record.
     pub(crate) work: Option<Duration>,
     /// The records per second of each topic that was written more than once.
-    pub(crate) topics: SortedMap<Arc<str>, f64>,
+    pub(crate) topics: BTreeMap<Arc<str>, f64>,
     /// The ids that give every instance a backlog of a few seconds.
     pub(crate) burst: u32,
     /// The time of all instances and stages together for one id of a backlog.
@@ -32,7 +35,7 @@ pub(crate) struct Timing {
 impl Timing {
     pub(crate) fn between(history: &History, since: Duration, now: Duration) -> Self {
         let writes = || history.acknowledged_since(since);
-        let mut counts: SortedMap<_, u32> = SortedMap::new();
+        let mut counts: BTreeMap<_, u32> = BTreeMap::new();
         writes().for_each(|it| *counts.entry(Arc::clone(&it.partition.topic)).or_default() += 1);
         let topics = counts.into_iter().filter(|(_, count)| *count > 1);
         Self {
@@ -78,7 +81,7 @@ impl fmt::Display for Timing {
 
 /// Returns the longest pause of an instance, once one has shown more than a turn.
 fn interval(events: impl Iterator<Item = (u16, Duration)>) -> Option<Duration> {
-    let events = Vec::from_iter(SortedSet::from_iter(events));
+    let events = Vec::from_iter(BTreeSet::from_iter(events));
     let instances = events
         .chunk_by(|a, b| a.0 == b.0)
         .filter(|it| it[it.len() - 1].1 - it[0].1 >= TURN);
@@ -91,13 +94,13 @@ fn interval(events: impl Iterator<Item = (u16, Duration)>) -> Option<Duration> {
 pub(crate) struct Burst {
     pub(crate) at: Duration,
     pub(crate) last_id: Id,
-    pub(crate) ends: SortedMap<Partition, i64>,
+    pub(crate) ends: BTreeMap<Partition, i64>,
 }
 
 impl Burst {
     /// Returns the least time per record that an instance has shown. Writes decide, because a commit may precede its work.
     pub(crate) fn work(&self, history: &History) -> Option<Duration> {
-        let mut ids = SortedSet::new();
+        let mut ids = BTreeSet::new();
         let writes = history
             .writes
             .iter()
@@ -127,8 +130,8 @@ impl Burst {
 
     /// Each step has its time, its instance and the records that it finished.
     fn least_time(&self, mut steps: Vec<(Duration, u16, i64)>) -> Option<Duration> {
-        steps.stable_sort();
-        let mut totals: SortedMap<u16, u32> = SortedMap::new();
+        steps.sort();
+        let mut totals: BTreeMap<u16, u32> = BTreeMap::new();
         let times = steps.into_iter().filter_map(|(at, instance, records)| {
             let total = totals.entry(instance).or_default();
             *total = total.checked_add(records.try_into().ok()?)?;

@@ -1,6 +1,7 @@
 //! What a run did not show: the faults that it left out, and why it was weaker than usual.
 
-use seedlog_core::sorted::SortedMap;
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::{
@@ -20,7 +21,7 @@ const BURST_PER_PARTITION_MIN: u32 = 10;
 #[derive(Debug, Default)]
 pub(crate) struct Untried {
     faults: Vec<Selector>,
-    calls: SortedMap<String, FaultCount>,
+    calls: BTreeMap<String, FaultCount>,
     /// The long faults that ended without a reaction.
     outlasted: Vec<String>,
     weaknesses: Vec<String>,

@@ -4,13 +4,11 @@ use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
 
 use seedlog_wire::{
     client::{
-        self, AdminCall, AdminCompletion, AdminEvent, AdminRequest, AdminResponse, AdminResult,
-        ApiError, CallId, ClientMachine, Cluster, ExtendedAdmin, NewTopic, OffsetSpec,
+        self, AdminCall, AdminEvent, AdminResult, ApiError, CallId, Cluster, NewTopic, OffsetSpec,
         PartitionMetadata,
     },
     ids::{TopicName, TopicPartition},
     protocol::ErrorCode,
-    time::Now,
 };
 
 use crate::{
@@ -65,27 +63,19 @@ impl AsRef<NewTopic> for Topic {
 #[derive(Debug)]
 pub struct Admin {
     runtime: Arc<dyn Runtime>,
-    topics: Session<Calls<client::Admin>>,
-    groups: Session<Calls<ExtendedAdmin>>,
+    session: Session<Calls>,
 }
 
 impl Admin {
     pub(crate) fn new(runtime: &Arc<dyn Runtime>, settings: Settings) -> Self {
         let timeouts = settings.api_timeouts();
-        let topics = client::Admin::new(settings.client.clone(), settings.api_timeout_ms);
-        let groups = ExtendedAdmin::new(settings.client, settings.api_timeout_ms);
+        let calls = Calls {
+            machine: client::Admin::new(settings.client, settings.api_timeout_ms),
+            pending: BTreeMap::new(),
+        };
         Self {
             runtime: Arc::clone(runtime),
-            topics: Session::start(
-                runtime,
-                Calls::new(topics, |event: &AdminEvent| event.id),
-                timeouts.clone(),
-            ),
-            groups: Session::start(
-                runtime,
-                Calls::new(groups, |event: &AdminCompletion| event.id),
-                timeouts,
-            ),
+            session: Session::start(runtime, calls, timeouts),
         }
     }
 
@@ -185,18 +175,11 @@ impl Admin {
 
     /// Returns a group's committed offset for each partition of a topic that has one.
     pub async fn committed_offsets(&self, group: &str, topic: &str) -> Result<BTreeMap<i32, i64>> {
-        let request = AdminRequest::FetchOffsets {
+        let request = AdminCall::FetchOffsets {
             group: group.to_owned(),
         };
-        let completion = self
-            .groups
-            .call("Admin::committed_offsets", |machine, now| {
-                machine.call(now, request)
-            })
-            .await?;
-        let AdminResponse::Offsets(offsets) = completion
-            .result
-            .map_err(|error| self.groups.explain(error.into()))?
+        let AdminResult::CommittedOffsets(offsets) =
+            self.call("Admin::committed_offsets", request).await?
         else {
             unreachable!("a response matches its request");
         };
@@ -223,13 +206,18 @@ impl Admin {
     }
 
     async fn call(&self, name: &'static str, call: AdminCall) -> Result<AdminResult> {
-        let event = self
-            .topics
-            .call(name, |machine, now| machine.call(now, call))
+        let slot = Slot::default();
+        self.session.update(|calls, now| {
+            let id = calls.machine.call(now, call);
+            calls.pending.insert(id, Arc::clone(&slot))
+        });
+        let event: AdminEvent = self
+            .session
+            .wait(name, |_, _| slot.get().cloned().map(Ok))
             .await?;
         event
             .result
-            .map_err(|error| self.topics.explain(error.into()))
+            .map_err(|error| self.session.explain(error.into()))
     }
 }
 
@@ -241,55 +229,28 @@ fn check<T>(results: BTreeMap<TopicName, Result<T, ApiError>>) -> Result<()> {
     })
 }
 
-/// An admin machine, each of whose events completes one call.
-struct Calls<M: ClientMachine> {
-    machine: M,
-    id_of: fn(&M::Event) -> CallId,
-    pending: BTreeMap<CallId, Slot<M::Event>>,
+/// The admin machine, each of whose events completes one call.
+struct Calls {
+    machine: client::Admin,
+    pending: BTreeMap<CallId, Slot<AdminEvent>>,
 }
 
-impl<M: ClientMachine> Calls<M> {
-    const fn new(machine: M, id_of: fn(&M::Event) -> CallId) -> Self {
-        Self {
-            machine,
-            id_of,
-            pending: BTreeMap::new(),
-        }
-    }
-}
+impl State for Calls {
+    type Machine = client::Admin;
 
-impl<M: ClientMachine<Event: Send + Sync> + Send + 'static> State for Calls<M> {
-    type Machine = M;
-
-    fn machine(&mut self) -> &mut M {
+    fn machine(&mut self) -> &mut client::Admin {
         &mut self.machine
     }
 
-    fn on_event(&mut self, event: M::Event, _: &dyn Runtime) {
+    fn on_event(&mut self, event: AdminEvent, _: &dyn Runtime) {
         let slot = self
             .pending
-            .remove(&(self.id_of)(&event))
+            .remove(&event.id)
             .expect("each call completes once");
         slot.get_or_init(|| event);
     }
 
     fn status(&self) -> String {
         format!("{} in progress", self.pending.len())
-    }
-}
-
-impl<M: ClientMachine<Event: Clone + Send + Sync> + Send + 'static> Session<Calls<M>> {
-    async fn call(
-        &self,
-        name: &'static str,
-        start: impl FnOnce(&mut M, Now) -> CallId,
-    ) -> Result<M::Event> {
-        let slot = Slot::default();
-        self.update(|calls, now| {
-            calls
-                .pending
-                .insert(start(&mut calls.machine, now), Arc::clone(&slot))
-        });
-        self.wait(name, |_, _| slot.get().cloned().map(Ok)).await
     }
 }

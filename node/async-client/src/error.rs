@@ -1,9 +1,7 @@
 //! The errors of the async client.
 
 use seedlog_wire::{
-    client::{
-        AdminError, ApiError, ConsumeFault, Failure, RequestError, SendError, TransactionError,
-    },
+    client::{ApiError, ConsumeFault, Failure, RequestError, SendError, TransactionError},
     ids::TopicPartition,
     protocol::ErrorCode,
 };
@@ -78,19 +76,6 @@ impl From<RequestError> for Error {
             RequestError::TimedOut(None) => Self::TimedOut("no response".to_owned()),
             RequestError::TimedOut(Some(last)) => Self::TimedOut(format!("last error: {last}")),
             error => Self::Request(error),
-        }
-    }
-}
-
-impl From<AdminError> for Error {
-    fn from(error: AdminError) -> Self {
-        match error {
-            AdminError::TimedOut(ErrorCode::None) | AdminError::Unanswered => {
-                RequestError::TimedOut(None).into()
-            }
-            AdminError::TimedOut(code) => RequestError::TimedOut(Some(code.into())).into(),
-            AdminError::Unsupported(api) => RequestError::Unsupported(api).into(),
-            AdminError::Unencodable => Self::Invalid(error.to_string()),
         }
     }
 }

@@ -8,7 +8,7 @@ use seedlog::{
     shard::{Limits, ShardResources, Stop, serve as serve_shard},
 };
 use seedlog_core::{
-    broker::{Input, Output},
+    broker::{Call, Effect},
     ids::ConnectionId,
     storage::{
         Completion, FileId, FileOp, FilePath, Frame, Head, LogDirId, Owner, StorageQueue, WriteData,
@@ -23,7 +23,7 @@ use crate::{
 
 struct Append {
     storage: StorageQueue,
-    outputs: VecDeque<Output>,
+    outputs: VecDeque<Effect>,
     waiting: VecDeque<ConnectionId>,
     file: FileId,
     end: u64,
@@ -36,15 +36,15 @@ impl Append {
         completion.result.unwrap();
         if let Some(connection) = self.waiting.pop_front() {
             let frame = Frame::Whole(self.response.clone());
-            self.outputs.push_back(Output::Send { connection, frame });
+            self.outputs.push_back(Effect::Send { connection, frame });
         }
     }
 }
 
 impl Machine for Append {
-    fn handle(&mut self, _now: Now, input: Input) {
+    fn call(&mut self, _now: Now, input: Call) {
         match input {
-            Input::Frame { connection, bytes } => {
+            Call::Frame { connection, bytes } => {
                 // The frame comes without its length.
                 let batch = bytes.slice(self.batch_at - 4..);
                 let batch = batch.slice(..batch_bytes(&batch));
@@ -63,17 +63,17 @@ impl Machine for Append {
                     .submit(Owner(1), FileOp::Write { file, at, data });
                 self.waiting.push_back(connection);
             }
-            Input::Storage(completion) => self.stored(completion),
-            Input::StorageMany(completions) => {
+            Call::Storage(completion) => self.stored(completion),
+            Call::StorageMany(completions) => {
                 completions.into_iter().for_each(|done| self.stored(done));
             }
             _ => {}
         }
     }
 
-    fn poll_output(&mut self) -> Option<Output> {
+    fn poll_effect(&mut self) -> Option<Effect> {
         let output = self.outputs.pop_front();
-        output.or_else(|| self.storage.pop().map(Output::Storage))
+        output.or_else(|| self.storage.pop().map(Effect::Storage))
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -96,14 +96,14 @@ pub(crate) fn serve(listener: TcpListener, dir: &Path, batch_at: usize) {
         batch_at,
         response: Bytes::copy_from_slice(&response()),
     };
-    let ground = ShardResources::prepare(&[dir.to_owned()], vec![listener]).unwrap();
+    let resources = ShardResources::prepare(&[dir.to_owned()], vec![listener]).unwrap();
     let observer = Box::new(|_: &_| {});
     let clock = Clock::start();
     serve_shard(
-        ground,
+        resources,
         Limits::default(),
         clock,
-        machine,
+        Box::new(machine),
         observer,
         Stop::Signals,
     )

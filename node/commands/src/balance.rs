@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use seedlog_core::{
-    client::{AdminRequest, AdminResponse},
+    client::{AdminCall, AdminResult},
     ids::NodeId,
     protocol::balancing::{BalanceCommand, BalanceReport},
 };
 
 use super::{
     bootstrap::{Bootstrap, CommandError, unexpected},
-    extended_session::ExtendedSession,
     output::{print, print_table},
+    session::Session,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -53,7 +53,7 @@ pub struct DecommissionArgs {
 
 pub(crate) async fn rebalance(args: &RebalanceArgs) -> Result<(), CommandError> {
     let (options, include_manual) = (&args.options, args.include_manual);
-    let mut session = ExtendedSession::new(&options.bootstrap)?;
+    let mut session = Session::new(&options.bootstrap)?;
     if options.cancel {
         call(&mut session, BalanceCommand::CancelRebalance).await?;
         return Ok(print("No further moves of the rebalance will start.")?);
@@ -80,7 +80,7 @@ pub(crate) async fn rebalance(args: &RebalanceArgs) -> Result<(), CommandError> 
 
 pub(crate) async fn decommission(args: &DecommissionArgs) -> Result<(), CommandError> {
     let (options, broker) = (&args.options, NodeId(args.id));
-    let mut session = ExtendedSession::new(&options.bootstrap)?;
+    let mut session = Session::new(&options.bootstrap)?;
     if options.cancel {
         call(&mut session, BalanceCommand::CancelDecommission { broker }).await?;
         return Ok(print(format_args!("Broker {broker} accepts replicas."))?);
@@ -110,18 +110,18 @@ pub(crate) async fn decommission(args: &DecommissionArgs) -> Result<(), CommandE
 }
 
 async fn call(
-    session: &mut ExtendedSession<'_>,
+    session: &mut Session<'_>,
     command: BalanceCommand,
 ) -> Result<BalanceReport, CommandError> {
-    match session.call(AdminRequest::Balance(command)).await? {
-        AdminResponse::Balance(report) => Ok(report),
+    match session.call(AdminCall::Balance(command)).await? {
+        AdminResult::Balance(report) => Ok(report),
         _ => Err(unexpected()),
     }
 }
 
 /// Prints the plan, then the progress. Returns the final status if it waited for the end.
 async fn follow(
-    session: &mut ExtendedSession<'_>,
+    session: &mut Session<'_>,
     options: &Options,
     plan: &BalanceReport,
 ) -> Result<Option<BalanceReport>, CommandError> {

@@ -1,11 +1,10 @@
-//! The connection options, admin sessions and errors that the client commands share.
+//! The connection options and errors that the client commands share.
 
-use std::{io, path::Path, process::ExitCode, time::Duration};
+use std::{io, path::Path, process::ExitCode};
 
 use seedlog_core::{
     client::{
-        Address, Admin, AdminCall, AdminError, AdminEvent, AdminResult, ClientConfig,
-        ClientMachine, RequestError,
+        Address, AdminCall, AdminResult, ApiError, ClientConfig, ClientMachine, RequestError,
     },
     config::OverrideMap,
     ids::{TopicName, TopicPartition},
@@ -14,18 +13,19 @@ use seedlog_core::{
 use seedlog_net::settings_file::read_client_properties;
 use seedlog_server::{
     client::{
-        ClientSecurity, Driver, DriverEvent,
+        ClientSecurity, Driver,
         schemas::{RegistryError, RegistrySettings},
     },
     config::resolve_client_placeholders,
     tls::is_rejection,
 };
-use tokio::{runtime, time};
+use tokio::runtime;
 
 use super::{
     blocking::run_on,
-    connect_errors::{ConnectErrors, cause_and_remedy},
+    connect_errors::cause_and_remedy,
     output::{print_error, print_note},
+    session::{CallOutcome, Session},
 };
 
 /// The environment variable for `--bootstrap-server`.
@@ -142,18 +142,15 @@ pub enum CommandError {
         timeout_ms: u64,
         last: Option<io::Error>,
     },
-    #[error("{}", admin_error(.0))]
-    Admin(AdminError),
-    /// A group or feature call failed.
-    #[error(transparent)]
+    #[error("{0}{}", timeout_remedy(.0))]
     Request(#[from] RequestError),
     #[error(transparent)]
     Registry(#[from] RegistryError),
     /// A change was sent, and its outcome is unknown.
     #[error(
-        "the controller did not respond within {timeout_ms} ms: the change may still happen, so check before you retry; `seedlog cluster status` shows the quorum"
+        "{0}: the change may still happen, so check before you retry; `seedlog cluster status` shows the quorum"
     )]
-    Undecided { timeout_ms: u64 },
+    Undecided(RequestError),
     /// Brokers respond, but the controller quorum does not.
     #[error(
         "the controller quorum has no leader, or cannot be reached: no response within {timeout_ms} ms"
@@ -181,15 +178,16 @@ pub enum CommandError {
     Message(Box<str>),
 }
 
-fn admin_error(error: &AdminError) -> String {
+fn timeout_remedy(error: &RequestError) -> &'static str {
     match error {
-        AdminError::TimedOut(ErrorCode::NetworkException) => format!(
-            "{error}; see `seedlog cluster status`, or raise --timeout-ms; a SASL listener needs a login in --command-config"
-        ),
-        AdminError::TimedOut(_) | AdminError::Unanswered => {
-            format!("{error}; see `seedlog cluster status`, or raise --timeout-ms")
+        RequestError::TimedOut(Some(ApiError {
+            code: ErrorCode::NetworkException,
+            message: None,
+        })) => {
+            "; see `seedlog cluster status`, or raise --timeout-ms; a SASL listener needs a login in --command-config"
         }
-        AdminError::Unsupported(_) | AdminError::Unencodable => error.to_string(),
+        RequestError::TimedOut(_) => "; see `seedlog cluster status`, or raise --timeout-ms",
+        _ => "",
     }
 }
 
@@ -254,16 +252,7 @@ impl Bootstrap {
     }
 
     pub async fn call(&self, call: AdminCall) -> Result<CallOutcome, CommandError> {
-        self.session()?.call(call).await
-    }
-
-    pub(crate) fn session(&self) -> Result<Session<'_>, CommandError> {
-        let admin = Admin::new(self.client("admin")?, self.effective_timeout_ms());
-        Ok(Session {
-            bootstrap: self,
-            driver: self.driver(admin, ClientConfig::CONTROL_BYTES_MAX),
-            connect_errors: ConnectErrors::default(),
-        })
+        Session::new(self)?.call_counted(call).await
     }
 
     /// Returns the given partitions of a topic, or all if none is given. Fails unless they exist.
@@ -342,78 +331,6 @@ impl Bootstrap {
     }
 }
 
-/// Consecutive admin calls that remember which brokers responded.
-pub(crate) struct Session<'a> {
-    bootstrap: &'a Bootstrap,
-    driver: Driver<Admin>,
-    connect_errors: ConnectErrors,
-}
-
-impl Session<'_> {
-    /// Returns the problems that the last DescribeQuorum response reported.
-    pub(crate) fn health(&self) -> &seedlog_core::protocol::health::HealthReport {
-        self.driver.machine().health()
-    }
-
-    pub(crate) async fn call(&mut self, call: AdminCall) -> Result<CallOutcome, CommandError> {
-        let is_mutation = is_mutation(&call);
-        let (machine, now) = self.driver.machine_now();
-        let id = machine.call(now, call);
-        let timeout_ms = self.bootstrap.effective_timeout_ms();
-        let timeout = Duration::from_millis(timeout_ms.saturating_add(GRACE_MS));
-        let ended = time::timeout(timeout, async {
-            loop {
-                match self.driver.next().await {
-                    DriverEvent::Event(event) if event.id == id => {
-                        return Ok::<_, CommandError>(event);
-                    }
-                    DriverEvent::Event(_) => {}
-                    DriverEvent::CannotConnect { to, error } => {
-                        self.connect_errors.report(&to, retriable(&to, error)?)
-                    }
-                }
-            }
-        });
-        let Some(AdminEvent {
-            result, repeats, ..
-        }) = ended.await.ok().transpose()?
-        else {
-            return Err(self.bootstrap.unreachable(self.connect_errors.take_last()));
-        };
-        match result {
-            Ok(response) => Ok(CallOutcome { response, repeats }),
-            Err(AdminError::Unanswered) if is_mutation => {
-                Err(CommandError::Undecided { timeout_ms })
-            }
-            // It was sent before its connection was lost.
-            Err(AdminError::TimedOut(_)) if is_mutation && repeats > 0 => {
-                Err(CommandError::Undecided { timeout_ms })
-            }
-            Err(AdminError::TimedOut(ErrorCode::None)) => {
-                Err(self.bootstrap.unreachable(self.connect_errors.take_last()))
-            }
-            Err(error) => Err(CommandError::Admin(error)),
-        }
-    }
-}
-
-const fn is_mutation(call: &AdminCall) -> bool {
-    matches!(
-        call,
-        AdminCall::CreateTopics { .. }
-            | AdminCall::DeleteTopics { .. }
-            | AdminCall::CreatePartitions { .. }
-            | AdminCall::AlterConfigs { .. }
-            | AdminCall::DeleteRecords { .. }
-    )
-}
-
-pub struct CallOutcome {
-    pub response: AdminResult,
-    /// The number of earlier attempts that may have taken effect.
-    pub repeats: u32,
-}
-
 /// For a lookup that only improves a command's output, and needs a permission that the command does not.
 pub(crate) fn unless_denied<T>(result: Result<T, CommandError>) -> Result<Option<T>, CommandError> {
     match result {
@@ -467,9 +384,6 @@ const DEFAULT_PORT: u16 = 9092;
 
 /// The default of `--timeout-ms`.
 const DEFAULT_TIMEOUT_MS: u64 = 10_000;
-
-/// Extra time for the client to report its own timeout.
-const GRACE_MS: u64 = 1_000;
 
 #[cfg(test)]
 mod tests {

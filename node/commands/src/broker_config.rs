@@ -7,7 +7,6 @@ use seedlog_core::{
     client::{AdminCall, AdminResult, ConfigChange, ConfigResource, RequestError},
     config::{ConfigKey, broker_key, broker_keys, topic_key},
     ids::NodeId,
-    sorted::StableSort,
 };
 use seedlog_net::{
     settings_file::{Entry, check_value, entries, malformed},
@@ -183,7 +182,7 @@ async fn list(listing: &Listing, scope: &Scope, all: bool) -> Result<(), Command
     };
     let result = results.into_values().next().ok_or_else(unexpected)?;
     let mut entries = result.map_err(RequestError::from)?;
-    entries.stable_sort_by(|one, other| one.name.cmp(&other.name));
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
     let rows = entries.into_iter().filter_map(|entry| {
         let source = match entry.source {
             2 => "broker",

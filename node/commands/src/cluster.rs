@@ -10,8 +10,8 @@ use std::{
 use clap::Subcommand;
 use seedlog_core::{
     client::{
-        AdminCall, AdminError, AdminResult, ApiError, BrokersStatus, Cluster, ConfigResource,
-        PartitionMetadata, QuorumReplica, QuorumStatus,
+        AdminCall, AdminResult, ApiError, BrokersStatus, Cluster, ConfigResource,
+        PartitionMetadata, QuorumReplica, QuorumStatus, RequestError,
     },
     ids::{NodeId, TopicName},
     protocol::health::{ConditionKind, HealthReport},
@@ -21,10 +21,11 @@ use serde_json::Value;
 
 use super::{
     balance,
-    bootstrap::{Bootstrap, CommandError, Session, block_on, exit_status, unexpected},
+    bootstrap::{Bootstrap, CommandError, block_on, exit_status, unexpected},
     elections, features, json,
     output::escaped,
     releases::Releases,
+    session::Session,
 };
 
 /// Commands about the cluster.
@@ -93,13 +94,13 @@ pub fn run(command: &ClusterCommand) -> ExitCode {
 }
 
 async fn status(args: &StatusArgs) -> Result<(), CommandError> {
-    let mut session = args.bootstrap.session()?;
-    let brokers = match session.call(AdminCall::DescribeBrokers).await?.response {
+    let mut session = Session::new(&args.bootstrap)?;
+    let brokers = match session.call(AdminCall::DescribeBrokers).await? {
         AdminResult::Brokers(Some(brokers)) => described("the brokers", brokers)?,
         _ => return Err(unexpected()),
     };
     let all = AdminCall::DescribeTopics { topics: None };
-    let AdminResult::Cluster(cluster) = session.call(all).await?.response else {
+    let AdminResult::Cluster(cluster) = session.call(all).await? else {
         return Err(unexpected());
     };
     let needed = min_in_sync(&mut session, &cluster).await?;
@@ -273,13 +274,12 @@ pub(crate) async fn quorum(
     timeout_ms: u64,
 ) -> Result<QuorumStatus, CommandError> {
     match session.call(AdminCall::DescribeQuorum).await {
-        Ok(outcome) => match outcome.response {
+        Ok(response) => match response {
             AdminResult::Quorum(Some(quorum)) => described("the quorum", quorum),
             _ => Err(unexpected()),
         },
         Err(
-            CommandError::Unreachable { .. }
-            | CommandError::Admin(AdminError::TimedOut(_) | AdminError::Unanswered),
+            CommandError::Unreachable { .. } | CommandError::Request(RequestError::TimedOut(_)),
         ) => Err(CommandError::NoQuorum { timeout_ms }),
         Err(error) => Err(error),
     }
@@ -306,7 +306,7 @@ async fn min_in_sync(
         return Ok(BTreeMap::new());
     }
     let call = AdminCall::DescribeConfigs { resources };
-    let AdminResult::Configs(configs) = session.call(call).await?.response else {
+    let AdminResult::Configs(configs) = session.call(call).await? else {
         return Err(unexpected());
     };
     let needed = configs.into_iter().filter_map(|(resource, entries)| {

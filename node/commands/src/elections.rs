@@ -13,8 +13,8 @@ use seedlog_core::{
 
 use super::{
     bootstrap::{Bootstrap, CommandError},
-    extended_session::{ExtendedSession, check, wire},
     output::{print, print_error},
+    session::{Session, check, wire},
 };
 
 #[derive(Debug, clap::Args)]
@@ -57,7 +57,7 @@ pub(crate) async fn elect(args: &ElectArgs) -> Result<(), CommandError> {
                 .with_partitions(indexes),
         ]);
     }
-    let response = ExtendedSession::new(&args.bootstrap)?
+    let response = Session::new(&args.bootstrap)?
         .request(None, &request, |it| check(it.error_code, None))
         .await?;
     let (mut elected, mut failed) = (0, 0);
@@ -87,7 +87,7 @@ pub(crate) async fn elect(args: &ElectArgs) -> Result<(), CommandError> {
 
 pub(crate) async fn unregister(args: &UnregisterArgs) -> Result<(), CommandError> {
     let request = UnregisterBrokerRequestData::default().with_broker_id(args.id);
-    ExtendedSession::new(&args.bootstrap)?
+    Session::new(&args.bootstrap)?
         .request(None, &request, |it| {
             check(it.error_code, it.error_message.as_ref())
         })

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use seedlog_core::{
-    client::{AdminRequest, AdminResponse, BrokerFeatures},
+    client::{AdminCall, AdminResult, BrokerFeatures},
     controller::records::METADATA_VERSION,
     ids::NodeId,
     protocol::messages::{UpdateFeaturesRequestData, update_features_request::FeatureUpdateKey},
@@ -11,9 +11,9 @@ use seedlog_core::{
 
 use super::{
     bootstrap::{Bootstrap, CommandError, unexpected},
-    extended_session::{ExtendedSession, check, wire},
     json,
     output::{cell, print, print_table},
+    session::{Session, check, wire},
 };
 
 /// Options of `seedlog cluster features`.
@@ -54,7 +54,7 @@ pub(crate) async fn downgrade(args: &DowngradeArgs) -> Result<(), CommandError> 
         .with_max_version_level(args.level)
         .with_upgrade_type(SAFE_DOWNGRADE);
     let request = UpdateFeaturesRequestData::default().with_feature_updates(vec![update]);
-    ExtendedSession::new(&args.bootstrap)?
+    Session::new(&args.bootstrap)?
         .request(None, &request, |response| {
             check(response.error_code, response.error_message.as_ref())?;
             let mut results = response.results.iter();
@@ -68,16 +68,16 @@ pub(crate) async fn downgrade(args: &DowngradeArgs) -> Result<(), CommandError> 
 }
 
 pub(crate) async fn describe(
-    session: &mut ExtendedSession<'_>,
+    session: &mut Session<'_>,
 ) -> Result<BTreeMap<NodeId, BrokerFeatures>, CommandError> {
-    match session.call(AdminRequest::DescribeFeatures).await? {
-        AdminResponse::Features(brokers) => Ok(brokers),
+    match session.call(AdminCall::DescribeFeatures).await? {
+        AdminResult::Features(brokers) => Ok(brokers),
         _ => Err(unexpected()),
     }
 }
 
 pub(crate) async fn show(args: &ShowArgs) -> Result<(), CommandError> {
-    let brokers = describe(&mut ExtendedSession::new(&args.bootstrap)?).await?;
+    let brokers = describe(&mut Session::new(&args.bootstrap)?).await?;
     if args.json {
         return Ok(json::print(
             brokers.iter().map(json::features).collect::<Vec<_>>(),
@@ -110,7 +110,7 @@ pub(crate) async fn show(args: &ShowArgs) -> Result<(), CommandError> {
 }
 
 pub(crate) async fn upgrade(args: &UpgradeArgs) -> Result<(), CommandError> {
-    let mut session = ExtendedSession::new(&args.bootstrap)?;
+    let mut session = Session::new(&args.bootstrap)?;
     let brokers = describe(&mut session).await?;
     let newest = brokers.values().max_by_key(|features| features.epoch);
     let finalized = |name: &str| {
@@ -139,7 +139,7 @@ pub(crate) async fn upgrade(args: &UpgradeArgs) -> Result<(), CommandError> {
         return Ok(print("All features are at their highest level.")?);
     }
     session
-        .call(AdminRequest::UpdateFeatures {
+        .call(AdminCall::UpdateFeatures {
             levels: levels.clone(),
             validate_only: args.dry_run,
         })

@@ -7,14 +7,13 @@ use seedlog_core::{
         describe_configs_request::DescribeConfigsResource,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     },
-    sorted::StableSort,
 };
 
 use super::{
     bootstrap::{Bootstrap, CommandError},
-    extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
     output::print,
+    session::{Session, check, wire},
 };
 
 const GROUP_RESOURCE: i8 = 32;
@@ -38,7 +37,7 @@ pub(crate) async fn alter(
         .with_resource_name(wire(group))
         .with_configs(configs.collect());
     let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
-    ExtendedSession::new(bootstrap)?
+    Session::new(bootstrap)?
         .request(None, &request, |response| {
             let mut results = response.responses.iter();
             results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
@@ -55,14 +54,14 @@ pub(crate) async fn list(listing: &Listing, group: &str, all: bool) -> Result<()
         .with_resource_name(wire(group))
         .with_configuration_keys(None);
     let request = DescribeConfigsRequestData::default().with_resources(vec![resource]);
-    let response = ExtendedSession::new(&listing.bootstrap)?
+    let response = Session::new(&listing.bootstrap)?
         .request(None, &request, |response| {
             let mut results = response.results.iter();
             results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
         })
         .await?;
     let mut configs: Vec<_> = response.results.iter().flat_map(|it| &it.configs).collect();
-    configs.stable_sort_by_key(|it| it.name.as_str());
+    configs.sort_by_key(|it| it.name.as_str());
     let rows = configs.into_iter().filter_map(|it| {
         let source = if it.config_source == GROUP_SOURCE {
             "group"

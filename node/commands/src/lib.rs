@@ -32,8 +32,6 @@ pub mod dev;
 #[doc(hidden)]
 pub mod dump;
 mod elections;
-#[doc(hidden)]
-pub mod extended_session;
 mod features;
 #[doc(hidden)]
 pub mod format;
@@ -68,6 +66,8 @@ pub mod releases;
 pub mod replay;
 #[doc(hidden)]
 pub mod schema;
+#[doc(hidden)]
+pub mod session;
 #[doc(hidden)]
 pub mod start;
 #[doc(hidden)]

@@ -1,25 +1,22 @@
 //! `seedlog quota`: set, delete and list client quotas.
 
 use clap::Subcommand;
-use seedlog_core::{
-    protocol::{
-        KafkaString,
-        messages::{
-            AlterClientQuotasRequestData, DescribeClientQuotasRequestData,
-            DescribeClientQuotasResponseData,
-            alter_client_quotas_request::{EntityData, EntryData, OpData},
-            describe_client_quotas_request::ComponentData,
-        },
+use seedlog_core::protocol::{
+    KafkaString,
+    messages::{
+        AlterClientQuotasRequestData, DescribeClientQuotasRequestData,
+        DescribeClientQuotasResponseData,
+        alter_client_quotas_request::{EntityData, EntryData, OpData},
+        describe_client_quotas_request::ComponentData,
     },
-    sorted::StableSort,
 };
 use serde_json::Value;
 
 use super::{
     bootstrap::{Bootstrap, CommandError, unless_denied},
-    extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
     output::print,
+    session::{Session, check, wire},
 };
 
 /// How Kafka's tools show the default entity.
@@ -112,7 +109,7 @@ impl Entity {
         let request = DescribeClientQuotasRequestData::default()
             .with_components(components.collect())
             .with_strict(is_strict);
-        ExtendedSession::new(bootstrap)?
+        Session::new(bootstrap)?
             .request(None, &request, |it| {
                 check(it.error_code, it.error_message.as_ref())
             })
@@ -176,7 +173,7 @@ async fn alter(
         .with_entity(parts.collect())
         .with_ops(changes);
     let request = AlterClientQuotasRequestData::default().with_entries(vec![entry]);
-    ExtendedSession::new(bootstrap)?
+    Session::new(bootstrap)?
         .request(None, &request, |response| {
             let mut entries = response.entries.iter();
             entries.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
@@ -214,6 +211,6 @@ async fn list(listing: &Listing, entity: &Entity) -> Result<(), CommandError> {
             ]
         }));
     }
-    rows.stable_sort_by_key(|row| row.each_ref().map(Value::to_string));
+    rows.sort_by_key(|row| row.each_ref().map(Value::to_string));
     print_listing(listing, ["user", "client_id", "ip", "quota", "value"], rows)
 }

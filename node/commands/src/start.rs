@@ -7,6 +7,7 @@ use seedlog_server::{
     config::{NodeConfig, SettingsError, ignored_variables},
     logging, node,
     node::StartError,
+    recording::RecordedBroker,
     shard::{Exit, Stop},
     signals::SignalRelay,
 };
@@ -51,7 +52,7 @@ pub fn run(args: &StartArgs) -> ExitCode {
 
     // A single voter has nobody to wait for.
     if config.is_formatted_while_new().is_none() || config.broker_config(&[]).is_alone() {
-        return exit_code(node::run_broker(&config, Stop::Signals, None));
+        return exit_code(node::run(&config, RecordedBroker::new, Stop::Signals, None));
     }
     let relay = match SignalRelay::start() {
         Ok(relay) => relay,
@@ -62,7 +63,12 @@ pub fn run(args: &StartArgs) -> ExitCode {
     };
     while let Some(stop) = relay.subscribe() {
         let (killed, cause) = watch_new_controller(config.clone());
-        let ended = node::run_broker(&config, Stop::Channel(stop), Some(killed));
+        let ended = node::run(
+            &config,
+            RecordedBroker::new,
+            Stop::Channel(stop),
+            Some(killed),
+        );
         let (Ok(Exit::Forced), Ok(cause)) = (&ended, cause.try_recv()) else {
             return exit_code(ended);
         };
@@ -123,7 +129,7 @@ pub(crate) fn run_node(config: &NodeConfig) -> ExitCode {
         return failure.print();
     }
     start_logging();
-    exit_code(node::run_broker(config, Stop::Signals, None))
+    exit_code(node::run(config, RecordedBroker::new, Stop::Signals, None))
 }
 
 fn start_logging() {

@@ -17,16 +17,15 @@ use seedlog_core::{
             write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
         },
     },
-    sorted::StableSort,
 };
 use seedlog_server::Clock;
 use serde_json::Value;
 
 use super::{
     bootstrap::{Bootstrap, CommandError, unexpected},
-    extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
     output::{print, print_error},
+    session::{Session, check, wire},
     times,
 };
 
@@ -215,7 +214,7 @@ async fn abort(args: &AbortArgs) -> Result<(), CommandError> {
 
 struct TransactionQueries<'a> {
     bootstrap: &'a Bootstrap,
-    session: ExtendedSession<'a>,
+    session: Session<'a>,
     cluster: Cluster,
 }
 
@@ -236,7 +235,7 @@ impl<'a> TransactionQueries<'a> {
                 error: topic.error,
             });
         }
-        let session = ExtendedSession::new(bootstrap)?;
+        let session = Session::new(bootstrap)?;
         Ok(Self {
             bootstrap,
             session,
@@ -399,7 +398,7 @@ impl<'a> TransactionQueries<'a> {
                 );
             }
         }
-        all.stable_sort_by(|(_, one), (_, other)| {
+        all.sort_by(|(_, one), (_, other)| {
             one.transactional_id
                 .as_str()
                 .cmp(other.transactional_id.as_str())

@@ -13,16 +13,15 @@ use seedlog_core::{
         alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
     },
     security::salted_password,
-    sorted::StableSort,
 };
 use seedlog_net::text_file::decode;
 use seedlog_server::{config::read_text, sys};
 
 use super::{
     bootstrap::{Bootstrap, CommandError},
-    extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
     output::print,
+    session::{Session, check, wire},
 };
 
 const PASSWORD_BYTES_MAX: u64 = 4096;
@@ -84,7 +83,7 @@ pub async fn run(command: &UserCommand) -> Result<(), CommandError> {
         UserCommand::Set(args) => set(args).await,
         UserCommand::Delete(args) => delete(args).await,
         UserCommand::List(listing) => {
-            let credentials = credentials(&mut ExtendedSession::new(&listing.bootstrap)?).await?;
+            let credentials = credentials(&mut Session::new(&listing.bootstrap)?).await?;
             let rows = credentials.into_iter().map(|(user, code, iterations)| {
                 let mechanism = Mechanism::value_variants()
                     .iter()
@@ -114,8 +113,8 @@ async fn set(args: &SetArgs) -> Result<(), CommandError> {
         .filter(|line| !line.is_empty());
     let password = password.ok_or_else(|| CommandError::Message("the password is empty".into()))?;
     let mut mechanisms = args.mechanisms.clone();
-    mechanisms.stable_sort_by_key(|it| is_login_mechanism(&args.bootstrap, *it as i8));
-    let mut session = ExtendedSession::new(&args.bootstrap)?;
+    mechanisms.sort_by_key(|it| is_login_mechanism(&args.bootstrap, *it as i8));
+    let mut session = Session::new(&args.bootstrap)?;
     set_password(
         &mut session,
         (&args.name, password),
@@ -138,7 +137,7 @@ pub fn is_login_mechanism(bootstrap: &Bootstrap, code: i8) -> bool {
 }
 
 pub async fn set_password(
-    session: &mut ExtendedSession<'_>,
+    session: &mut Session<'_>,
     (name, password): (&str, &str),
     mechanisms: &[Mechanism],
     iterations: u16,
@@ -197,14 +196,14 @@ fn read_password() -> io::Result<String> {
 }
 
 async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
-    let mut session = ExtendedSession::new(&args.bootstrap)?;
+    let mut session = Session::new(&args.bootstrap)?;
     let mut credentials = credentials(&mut session).await?;
     credentials.retain(|(user, ..)| *user == args.name);
     if credentials.is_empty() {
         let text = format!("user {} does not exist; see `seedlog user list`", args.name);
         return Err(CommandError::Message(text.into()));
     }
-    credentials.stable_sort_by_key(|(_, code, _)| is_login_mechanism(&args.bootstrap, *code));
+    credentials.sort_by_key(|(_, code, _)| is_login_mechanism(&args.bootstrap, *code));
     for (user, mechanism, _) in credentials {
         let deletion = ScramCredentialDeletion::default()
             .with_name(user.into())
@@ -217,7 +216,7 @@ async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
 }
 
 async fn alter(
-    session: &mut ExtendedSession<'_>,
+    session: &mut Session<'_>,
     request: &AlterUserScramCredentialsRequestData,
 ) -> Result<(), CommandError> {
     let response = session.request(None, request, |response| {
@@ -228,9 +227,7 @@ async fn alter(
 }
 
 /// Returns the user, the mechanism and the iterations of every credential.
-async fn credentials(
-    session: &mut ExtendedSession<'_>,
-) -> Result<Vec<(String, i8, i32)>, CommandError> {
+async fn credentials(session: &mut Session<'_>) -> Result<Vec<(String, i8, i32)>, CommandError> {
     let request = DescribeUserScramCredentialsRequestData::default().with_users(None);
     let response = session
         .request(None, &request, |it| {
@@ -242,6 +239,6 @@ async fn credentials(
         infos.map(|info| (result.user.to_string(), info.mechanism, info.iterations))
     });
     let mut all: Vec<_> = all.collect();
-    all.stable_sort();
+    all.sort();
     Ok(all)
 }

@@ -14,9 +14,9 @@ use serde_json::Value;
 use super::{
     bootstrap::{Bootstrap, CommandError},
     cluster,
-    extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
     output::print,
+    session::{Session, check, wire},
 };
 
 #[derive(Debug, Subcommand)]
@@ -63,7 +63,11 @@ fn directory_id(text: &str) -> Result<Uuid, &'static str> {
 }
 
 async fn quorum(bootstrap: &Bootstrap) -> Result<QuorumStatus, CommandError> {
-    cluster::quorum(&mut bootstrap.session()?, bootstrap.effective_timeout_ms()).await
+    cluster::quorum(
+        &mut Session::new(bootstrap)?,
+        bootstrap.effective_timeout_ms(),
+    )
+    .await
 }
 
 /// How long ago a running voter has fetched at most. An idle one does so twice a second.
@@ -125,7 +129,7 @@ pub async fn run(command: &VoterCommand) -> Result<(), CommandError> {
                 .with_voter_id(voter.id)
                 .with_voter_directory_id(voter.directory(false).await?.into())
                 .with_listeners(listeners.clone());
-            ExtendedSession::new(&voter.bootstrap)?
+            Session::new(&voter.bootstrap)?
                 .request(None, &request, |it| {
                     check(it.error_code, it.error_message.as_ref())
                 })
@@ -136,7 +140,7 @@ pub async fn run(command: &VoterCommand) -> Result<(), CommandError> {
             let request = RemoveRaftVoterRequestData::default()
                 .with_voter_id(voter.id)
                 .with_voter_directory_id(voter.directory(true).await?.into());
-            ExtendedSession::new(&voter.bootstrap)?
+            Session::new(&voter.bootstrap)?
                 .request(None, &request, |it| {
                     check(it.error_code, it.error_message.as_ref())
                 })

@@ -9,12 +9,12 @@ use std::{
 use regex_lite::Regex;
 use seedlog_commands::{
     blocking::run_on,
-    bootstrap::{Bootstrap, CallOutcome, unexpected},
-    extended_session::{ExtendedSession, check, wire},
+    bootstrap::{Bootstrap, unexpected},
     group::Queries,
+    session::{CallOutcome, Session, check, wire},
 };
 use seedlog_core::{
-    client::{AdminCall, AdminRequest, AdminResponse, ApiError, GroupListing, OffsetSpec},
+    client::{AdminCall, AdminResult, ApiError, GroupListing, OffsetSpec},
     ids::{NodeId, TopicPartition},
     protocol::{
         ClientRequest, ErrorCode,
@@ -36,7 +36,7 @@ pub(crate) type ByPartition<T> = BTreeMap<TopicPartition, T>;
 pub(crate) struct Admin<'a> {
     target: &'a Target,
     runtime: &'static Runtime,
-    session: ExtendedSession<'a>,
+    session: Session<'a>,
 }
 
 impl<'a> Admin<'a> {
@@ -50,7 +50,7 @@ impl<'a> Admin<'a> {
         Ok(Self {
             target,
             runtime,
-            session: ExtendedSession::new(&target.bootstrap)?,
+            session: Session::new(&target.bootstrap)?,
         })
     }
 
@@ -90,7 +90,7 @@ impl<'a> Admin<'a> {
     }
 
     /// Makes a call that finds its coordinators itself.
-    pub(crate) fn group_call(&mut self, request: AdminRequest) -> Result<AdminResponse, ToolError> {
+    pub(crate) fn group_call(&mut self, request: AdminCall) -> Result<AdminResult, ToolError> {
         self.require_brokers()?;
         Ok(run_on(self.runtime, self.session.call(request))?)
     }
@@ -114,8 +114,8 @@ impl<'a> Admin<'a> {
     }
 
     pub(crate) fn groups(&mut self) -> Result<BTreeMap<String, GroupListing>, ToolError> {
-        match self.group_call(AdminRequest::ListGroups)? {
-            AdminResponse::Groups(groups) => Ok(groups),
+        match self.group_call(AdminCall::ListGroups)? {
+            AdminResult::Groups(groups) => Ok(groups),
             _ => Err(unexpected().into()),
         }
     }

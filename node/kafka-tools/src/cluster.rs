@@ -4,9 +4,9 @@ use std::io;
 
 use seedlog_commands::{
     bootstrap::block_on,
-    extended_session::check,
     java::or_null,
     output::{cell, print, print_fields},
+    session::check,
 };
 use seedlog_core::{
     client::Address,
@@ -17,7 +17,6 @@ use seedlog_core::{
             DescribeClusterResponseData, UnregisterBrokerRequestData,
         },
     },
-    sorted::StableSort,
 };
 
 use super::{
@@ -73,7 +72,7 @@ pub(crate) fn describe(
         Ok(response)
     }))?;
     check(response.error_code, response.error_message.as_ref())?;
-    response.brokers.stable_sort_by_key(|it| it.broker_id);
+    response.brokers.sort_by_key(|it| it.broker_id);
     Ok(response)
 }
 
@@ -88,7 +87,7 @@ pub(crate) fn controllers(target: &Target, only: Option<i32>) -> Result<Vec<Addr
     }
     cluster
         .brokers
-        .stable_sort_by_key(|it| it.broker_id != cluster.controller_id);
+        .sort_by_key(|it| it.broker_id != cluster.controller_id);
     let given = target.bootstrap.bootstrap_server.addresses.iter().cloned();
     Ok(cluster.brokers.iter().map(address).chain(given).collect())
 }
@@ -129,7 +128,7 @@ fn print_apis(node: &str, apis: &[ApiVersion]) -> io::Result<()> {
     let mut lines = Vec::from_iter(
         served.chain(missing.map(|(key, name)| (key, format!("{name}({key}): UNSUPPORTED")))),
     );
-    lines.stable_sort();
+    lines.sort();
     print(format_args!("{node} -> ("))?;
     for (at, (_, line)) in lines.iter().enumerate() {
         let comma = if at + 1 < lines.len() { "," } else { "" };

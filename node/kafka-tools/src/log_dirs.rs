@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use seedlog_commands::{extended_session::check, java, java::joined, output::print};
+use seedlog_commands::{java, java::joined, output::print, session::check};
 use seedlog_core::protocol::messages::{
     DescribeLogDirsRequestData, describe_log_dirs_response::DescribeLogDirsResult,
 };

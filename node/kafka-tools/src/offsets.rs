@@ -4,14 +4,13 @@ use std::{collections::BTreeSet, ops::Range};
 
 use regex_lite::Regex;
 use seedlog_commands::{
-    extended_session::wire,
     output::{print, print_note},
+    session::wire,
 };
 use seedlog_core::{
     client::OffsetSpec,
     ids::TopicPartition,
     protocol::messages::{ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic},
-    sorted::StableSort,
     time::Timestamp,
 };
 
@@ -96,7 +95,7 @@ fn run(mut flags: Flags) -> Result<(), ToolError> {
     }?;
     // Kafka sorts them as text.
     let mut partitions = Vec::from_iter(partitions);
-    partitions.stable_sort_by_key(ToString::to_string);
+    partitions.sort_by_key(ToString::to_string);
     for partition in partitions {
         match offsets.get(&partition) {
             None => print_note(format_args!(

@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use seedlog_commands::{
     bootstrap::unexpected,
-    extended_session::{check, wire},
     java,
     output::{print, print_fields},
+    session::{check, wire},
 };
 use seedlog_core::{
     client::{AdminCall, AdminResult, ApiError},

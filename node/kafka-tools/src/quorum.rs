@@ -4,9 +4,9 @@ use std::{io, path::Path};
 
 use seedlog_commands::{
     bootstrap::block_on,
-    extended_session::{check, wire},
     java::joined,
     output::{print, print_fields},
+    session::{check, wire},
     times::now_ms,
     voter::listener,
 };

@@ -11,6 +11,7 @@
 //! ```
 
 use std::{
+    collections::BTreeMap,
     io,
     net::{SocketAddr, TcpListener},
     path::Path,
@@ -22,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-use seedlog_core::{broker::Voter, ids::NodeId, sorted::SortedMap};
+use seedlog_core::{broker::Voter, ids::NodeId};
 use tempfile::TempDir;
 
 use crate::{
@@ -362,7 +363,7 @@ fn config(
         ("transaction.state.log.replication.factor", &replicas),
         ("transaction.state.log.min.isr", min_isr),
     ];
-    let settings: SortedMap<&str, &str> = defaults
+    let settings: BTreeMap<&str, &str> = defaults
         .iter()
         .chain(&protocols)
         .chain(properties)

@@ -19,10 +19,10 @@ use crate::{
     config::{BindError, NodeConfig},
     files::{LogDirError, Space, descriptors_share, ignores_case},
     logging,
-    machine::{Adapter, Core, Machine},
+    machine::Machine,
     monitor::Monitor,
     recording::RecordedBroker,
-    shard::{Exit, Limits, Observer, ShardResources, Stop, drive},
+    shard::{Exit, Limits, Observer, ShardResources, Stop, serve},
 };
 
 /// Why a node did not start.
@@ -43,7 +43,7 @@ pub enum StartError {
     Loop(#[source] io::Error),
 }
 
-/// Runs a node with the machine that `make` builds, until it exits.
+/// Runs a node with the machine that `make` builds, until it exits. For `kill`, see [`Bound::kill`].
 ///
 /// Prints `ready bootstrap=HOST:PORT` to standard output when clients can connect. A controller-only node prints `ready
 /// controller=HOST:PORT` when it has joined its quorum.
@@ -52,33 +52,6 @@ pub enum StartError {
 ///
 /// When the node cannot start.
 pub fn run<M: Machine + 'static>(
-    config: &NodeConfig,
-    make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
-    stop: Stop,
-) -> Result<Exit, StartError> {
-    let make = |config, identity, now| Adapter::new(make(config, identity, now));
-    run_unless_killed(config, make, stop, None)
-}
-
-/// Like [`run`] for a broker, with [`Bound::kill`].
-pub fn run_broker(
-    config: &NodeConfig,
-    stop: Stop,
-    kill: Option<tokio::sync::oneshot::Receiver<()>>,
-) -> Result<Exit, StartError> {
-    run_unless_killed(config, RecordedBroker::new, stop, kill)
-}
-
-/// Like [`run_broker`], on sockets that are already bound. Calls `ready` in place of printing a line.
-pub fn run_bound_broker(
-    bound: Bound<'_>,
-    ready: Box<dyn FnOnce()>,
-    stop: Stop,
-) -> Result<Exit, StartError> {
-    run_bound(bound, RecordedBroker::new, ready, stop)
-}
-
-fn run_unless_killed<M: Core + 'static>(
     config: &NodeConfig,
     make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
     stop: Stop,
@@ -113,7 +86,7 @@ pub struct Bound<'a> {
 }
 
 /// Runs a node on its sockets until it ends; `ready` is called once, when it serves.
-pub(crate) fn run_bound<M: Core + 'static>(
+pub fn run_bound<M: Machine + 'static>(
     bound: Bound<'_>,
     make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
     ready: impl FnOnce() + 'static,
@@ -127,11 +100,12 @@ pub(crate) fn run_bound<M: Core + 'static>(
         kill,
     } = bound;
     let mut broker_config = config.broker_config(&sockets);
-    let mut ground = ShardResources::prepare_shared(&config.log_dirs, sockets, nodes_in_process)?;
-    ground.security = config.security.clone();
-    ground.threads = config.network_threads;
-    ground.kill = kill;
-    ground.store = config.store.clone();
+    let mut resources =
+        ShardResources::prepare_shared(&config.log_dirs, sockets, nodes_in_process)?;
+    resources.security = config.security.clone();
+    resources.threads = config.network_threads;
+    resources.kill = kill;
+    resources.store = config.store.clone();
     let volume = config.log_dirs.first().and_then(|dir| Space::of(dir));
     limit_journal(
         &mut broker_config,
@@ -159,11 +133,11 @@ pub(crate) fn run_bound<M: Core + 'static>(
         io_threads = config.network_threads.io_threads(),
         "starting"
     );
-    ground.monitor = Monitor::logging();
+    resources.monitor = Monitor::logging();
     let http = config
         .bind_http()?
         .map(|(listener, policy)| {
-            ground
+            resources
                 .monitor
                 .serve(listener, policy, config.inter_broker_security())
         })
@@ -171,11 +145,11 @@ pub(crate) fn run_bound<M: Core + 'static>(
         .map_err(StartError::Loop)?;
     let registry = config
         .bind_registry()?
-        .map(|(listener, security)| ground.serve_registry(listener, security))
+        .map(|(listener, security)| resources.serve_registry(listener, security))
         .transpose()
         .map_err(StartError::Loop)?;
     let machine = Box::new(make(broker_config, identity, clock.now()));
-    let exit = drive(ground, limits, clock, machine, observer(ready), stop);
+    let exit = serve(resources, limits, clock, machine, observer(ready), stop);
     for thread in http.into_iter().chain(registry) {
         // The port must be free before an embedded node restarts.
         let _ = thread.join();

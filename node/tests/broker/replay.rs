@@ -17,8 +17,8 @@ use seedlog::{
     shard::Stop,
 };
 use seedlog_core::{
-    broker::{Input, Output},
-    recording::{Call, Compressor, Entry, Reader},
+    broker::{Call, Effect},
+    recording::{Compressor, Entry, Reader},
     time::{Instant, Now},
 };
 use seedlog_test_support::{
@@ -187,12 +187,12 @@ fn assert_replayed_twice(records: &Path) {
         assert!(output == reproduced(file, "") && !output.contains("another build"));
     }
     let calls: Vec<Entry> = files.iter().flat_map(|file| entries(file)).collect();
-    assert!(calls.iter().any(|entry| matches!(entry, Entry::Call(Call::PeerCertificate(_, name)) if name.contains("alice"))));
+    assert!(calls.iter().any(|entry| matches!(entry, Entry::Call(_, Call::PeerCertificate { name, .. }) if name.contains("alice"))));
     let has_threads = std::thread::available_parallelism().unwrap().get() > 1;
     assert_eq!(
         calls
             .iter()
-            .any(|entry| matches!(entry, Entry::Call(Call::Prevalidated(..)))),
+            .any(|entry| matches!(entry, Entry::Call(_, Call::CheckedFrame { .. }))),
         has_threads
     );
 }
@@ -201,20 +201,22 @@ fn assert_replayed_twice(records: &Path) {
 struct Faulty(RecordedBroker);
 
 impl Machine for Faulty {
-    fn handle(&mut self, now: Now, input: Input) {
-        if matches!(&input, Input::Frame { bytes, .. } if bytes.windows(5).any(|text| text == b"fatal"))
+    fn call(&mut self, now: Now, input: Call) {
+        if matches!(&input, Call::Frame { bytes, .. } if bytes.windows(5).any(|text| text == b"fatal"))
         {
-            self.0.update(Call::TokenKeys(
-                now.instant,
-                0,
-                r#"{"keys": []}"#.to_owned(),
-            ));
+            let keys = Call::TokenKeys {
+                fetched_at: now.instant,
+                listener: 0,
+                key_set: r#"{"keys": []}"#.to_owned(),
+                verifier: None,
+            };
+            self.0.call(now, keys);
         }
-        self.0.handle(now, input);
+        self.0.call(now, input);
     }
 
-    fn poll_output(&mut self) -> Option<Output> {
-        self.0.poll_output()
+    fn poll_effect(&mut self) -> Option<Effect> {
+        self.0.poll_effect()
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -241,6 +243,7 @@ fn a_panic_recurs_at_the_same_line() {
             &config,
             |config, identity, now| Faulty(RecordedBroker::new(config, identity, now)),
             Stop::Signals,
+            None,
         );
         unreachable!("{exit:?}");
     }
@@ -307,9 +310,9 @@ async fn changed_truncated_corrupt_and_foreign_files_are_distinguished() {
     assert!(reproduced(file, "").contains("this is another build"));
 
     let mut entries = entries(file);
-    let is_produce = |entry: &Entry| matches!(entry, Entry::Call(Call::Input(_, Input::Frame { bytes, .. })) if bytes.ends_with(b"value\0\0\0\0"));
+    let is_produce = |entry: &Entry| matches!(entry, Entry::Call(_, Call::Frame { bytes, .. }) if bytes.ends_with(b"value\0\0\0\0"));
     let at = entries.iter().position(is_produce).unwrap();
-    let Entry::Call(Call::Input(_, Input::Frame { bytes, .. })) = &mut entries[at] else {
+    let Entry::Call(_, Call::Frame { bytes, .. }) = &mut entries[at] else {
         unreachable!()
     };
     bytes.truncate(10);

@@ -66,10 +66,6 @@ mod tests;
 mod topic_identity;
 mod vote_once;
 
-// Released names.
-#[doc(hidden)]
-pub use self::Checkers as Jury;
-
 /// A phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {

@@ -14,36 +14,6 @@ pub(super) fn round_nanos(surroundings: &Surroundings) -> u64 {
 }
 
 impl Cluster {
-    /// Returns an upper bound on the time until all live replicas are in the ISR and caught up; `None` if they already are.
-    ///
-    /// Fetches are sequential, and each returns at most the rest of a segment or the follower's fetch size.
-    #[must_use]
-    pub fn catch_up_nanos(&self) -> Option<u64> {
-        let hosts = self.hosts.iter().enumerate();
-        let hosts = hosts.filter(|(_, host)| !host.is_left_behind);
-        let probes: Vec<_> = hosts
-            .filter_map(|(node, host)| {
-                let mut probe = Probe::default();
-                host.machine.as_ref()?.probe(&mut probe);
-                Some((node, probe.partitions))
-            })
-            .collect();
-        let leaders = leaders(&probes, |node| self.hosts[node].seat.id);
-        let mut rounds: Option<u64> = None;
-        for (node, partitions) in &probes {
-            let id = self.hosts[*node].seat.id;
-            for replica in partitions.iter().filter(|partition| !partition.offline) {
-                if let Some((leader, led)) = leaders.get(&replica.partition)
-                    && (!led.isr.contains(&id) || replica.end < led.end)
-                {
-                    let lag = self.rounds_from(*leader, &replica.partition, replica.end);
-                    rounds = Some(rounds.unwrap_or_default() + lag);
-                }
-            }
-        }
-        rounds.map(|rounds| rounds.saturating_mul(self.fetch_round_nanos))
-    }
-
     /// Returns the number of fetches from an offset to the leader's log end, plus one to report that position.
     fn rounds_from(&self, leader: usize, partition: &TopicPartition, from: i64) -> u64 {
         let disk = &self.hosts[leader].device.disk;

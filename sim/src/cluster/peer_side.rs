@@ -131,7 +131,7 @@ mod tests {
 
     use bytes::{BufMut as _, Bytes, BytesMut};
     use seedlog_core::{
-        broker::{BrokerConfig, Input, Listener, Output},
+        broker::{BrokerConfig, Call, Effect, Listener},
         event::Event,
         ids::NodeId,
         storage::Frame,
@@ -162,7 +162,7 @@ mod tests {
     /// A test node that sends numbered requests to its peer and responds to the peer's. It reconnects after each disconnect.
     #[derive(Debug)]
     struct Caller {
-        outputs: VecDeque<Output>,
+        outputs: VecDeque<Effect>,
         other: String,
         dials: u64,
         /// The current connection, whether it is established, and the last number sent.
@@ -177,7 +177,7 @@ mod tests {
             self.dials += 1;
             let connection = ConnectionId::dialled(self.dials);
             self.current = Some((connection, false, 0));
-            self.outputs.push_back(Output::Dial {
+            self.outputs.push_back(Effect::Dial {
                 connection,
                 host: self.other.clone(),
                 port: 9092,
@@ -191,20 +191,20 @@ mod tests {
             *number += 1;
             let frame = Frame::Whole(frame(&number.to_be_bytes()));
             let connection = *connection;
-            self.outputs.push_back(Output::Send { connection, frame });
+            self.outputs.push_back(Effect::Send { connection, frame });
         }
     }
 
     impl Node for Caller {
-        fn handle(&mut self, now: Now, input: Input) {
+        fn call(&mut self, now: Now, input: Call) {
             match input {
-                Input::Dialled { connection } => {
+                Call::Dialled { connection } => {
                     let current = self.current.as_mut().expect("it was requested");
                     assert_eq!((current.0, current.1), (connection, false));
                     current.1 = true;
                     self.send_request();
                 }
-                Input::Frame { connection, bytes } if connection.is_dialled() => {
+                Call::Frame { connection, bytes } if connection.is_dialled() => {
                     let (current, _, number) = self.current.expect("it was requested");
                     assert_eq!(connection, current, "nothing comes of an older connection");
                     assert_eq!(
@@ -215,13 +215,13 @@ mod tests {
                     self.seen.borrow_mut().responses += 1;
                     self.send_request();
                 }
-                Input::Frame { connection, bytes } => {
+                Call::Frame { connection, bytes } => {
                     let mut response = bytes.to_vec();
                     response.resize(self.response_bytes.max(8), 0);
                     let frame = Frame::Whole(frame(&response));
-                    self.outputs.push_back(Output::Send { connection, frame });
+                    self.outputs.push_back(Effect::Send { connection, frame });
                 }
-                Input::Closed { connection } if connection.is_dialled() => {
+                Call::Closed { connection } if connection.is_dialled() => {
                     let (current, was_up, _) = self.current.take().expect("it was requested");
                     assert_eq!(connection, current, "each connection ends once");
                     let mut seen = self.seen.borrow_mut();
@@ -229,7 +229,7 @@ mod tests {
                     seen.refused += u64::from(!was_up);
                     self.again = Some(now.instant.plus_millis(5));
                 }
-                Input::Timeout if self.again.is_some_and(|at| at <= now.instant) => {
+                Call::Timeout if self.again.is_some_and(|at| at <= now.instant) => {
                     self.again = None;
                     self.dial();
                 }
@@ -237,7 +237,7 @@ mod tests {
             }
         }
 
-        fn poll_output(&mut self) -> Option<Output> {
+        fn poll_effect(&mut self) -> Option<Effect> {
             self.outputs.pop_front()
         }
 
@@ -277,7 +277,7 @@ mod tests {
         let release = Release::new("caller", move |seat, _, now| {
             let own = seat.id.0;
             let mut caller = Caller {
-                outputs: VecDeque::from([Output::Event(Event::Ready)]),
+                outputs: VecDeque::from([Effect::Event(Event::Ready)]),
                 other: elsewhere
                     .clone()
                     .filter(|_| own == 0)
@@ -288,7 +288,7 @@ mod tests {
                 response_bytes,
                 seen: Rc::clone(&shared),
             };
-            caller.handle(now, Input::Timeout);
+            caller.handle(now, Call::Timeout);
             caller.dial();
             Box::new(caller)
         });

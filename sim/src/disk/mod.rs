@@ -47,10 +47,6 @@ use ledger::Ledger;
 use links::Links;
 use tree::{Body, Tree};
 
-// Released names.
-#[doc(hidden)]
-pub use self::{CorruptionSite as DamageDone, StoredBatch as BatchMark};
-
 /// One node's files and directories, in the page cache and on disk.
 #[derive(Clone, Debug)]
 pub struct Disk {

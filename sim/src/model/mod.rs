@@ -53,12 +53,6 @@ pub use metadata::{METADATA_FOLDER, metadata_records};
 use partition::PartitionModel;
 pub use partition::{Ruling, UncleanElection};
 
-// Released names.
-#[doc(hidden)]
-pub use self::{
-    AllowedLoss as Excuse, Guarantee as Promise, ReferenceModel as Ghost, ReplicaState as Copy,
-};
-
 /// The batches on one disk, by partition and in offset order.
 pub type LogView = BTreeMap<Place, Vec<StoredBatch>>;
 

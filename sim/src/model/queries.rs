@@ -150,18 +150,6 @@ impl ReferenceModel {
         self.partitions[place.0].counts_flushed()
     }
 
-    /// Returns the offset up to which a replica meets the flush policy of a leader epoch. The policy of a past epoch is unknown,
-    /// so written records suffice there.
-    #[must_use]
-    pub fn safe_end(&self, node: usize, place: Place, epoch: Epoch) -> Option<i64> {
-        let is_over = self
-            .agreed_epoch(place)
-            .is_some_and(|agreed| agreed > epoch);
-        let durable = !is_over && self.partitions[place.0].counts_flushed();
-        self.replica(node, place)
-            .map(|replica| replica.safe.by(durable).max(self.local_start(place)))
-    }
-
     /// Returns the offset up to which a replica holds the committed log.
     #[must_use]
     pub fn holds(&self, node: usize, place: Place) -> i64 {

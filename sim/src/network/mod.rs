@@ -444,7 +444,3 @@ const RETRY_NANOS_MAX: u64 = 120_000_000_000;
 
 #[cfg(test)]
 mod tests;
-
-// Released names.
-#[doc(hidden)]
-pub use self::Packet as Parcel;

@@ -34,10 +34,6 @@ use crate::{
     workload::{Target, TopicPlan},
 };
 
-// Released names.
-#[doc(hidden)]
-pub use self::FlushPolicy as Rule;
-
 /// A topic's flush policy: when a replica may acknowledge a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FlushPolicy {

@@ -37,7 +37,3 @@ pub(crate) use shipped::bridge::{Bridge, Condition};
 pub(crate) use shipped::{ShippedConsumer, ShippedProcessor, ShippedProducer};
 pub(crate) use wire::CLIENT_ID;
 pub use wire::Target;
-
-// Released names.
-#[doc(hidden)]
-pub use self::AdminCommand as Errand;

@@ -1,7 +1,7 @@
 //! The requests of a client that ends its stream or disconnects.
 
 use super::{
-    Input,
+    Call,
     single::{Disk, Host, produce_request},
 };
 use crate::{
@@ -18,13 +18,13 @@ const LEAVING: ConnectionId = ConnectionId(9);
 fn host() -> Host {
     let mut host = Host::start(Disk::default(), 1, &[]);
     host.create("t");
-    host.handle(Input::connected(LEAVING, ([127, 0, 0, 1], 5009).into()));
+    host.handle(Call::connected(LEAVING, ([127, 0, 0, 1], 5009).into()));
     host
 }
 
 fn send<R: ClientRequest>(host: &mut Host, version: i16, request: &R) {
     let frame = encode_request(version, 0, "test", request).unwrap();
-    host.handle(Input::request(LEAVING, &frame));
+    host.handle(Call::request(LEAVING, &frame));
 }
 
 /// Sends a Fetch that would wait for ever.
@@ -79,7 +79,7 @@ fn disconnect_keeps_the_acks_0_requests_behind_a_parked_fetch() {
         if has_ended {
             host.end_stream(LEAVING);
         }
-        host.handle(Input::Closed {
+        host.handle(Call::Closed {
             connection: LEAVING,
         });
         assert!(host.sent.is_empty() && host.closed.is_empty());

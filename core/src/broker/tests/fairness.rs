@@ -1,7 +1,7 @@
 //! Requests that decompress a lot yield to other connections.
 
 use super::{
-    Input,
+    Call,
     single::{Disk, Host, produce_request},
 };
 use crate::{
@@ -25,7 +25,7 @@ fn host(topics: &[&str]) -> Host {
     }
     for connection in [FIRST, SECOND] {
         let peer = ([127, 0, 0, 1], 5009).into();
-        host.handle(Input::connected(connection, peer));
+        host.handle(Call::connected(connection, peer));
     }
     host
 }
@@ -80,7 +80,7 @@ fn compressed_requests_take_turns_and_plain_ones_do_not_wait() {
     for ends in [[1, 0], [2, 0], [2, 1], [3, 1], [3, 2]] {
         assert_eq!(["a", "b"].map(|topic| host.end_offset(topic)), ends);
         assert_eq!(host.produce("plain", -1, &["x"]).0, 0);
-        host.handle(Input::Timeout);
+        host.handle(Call::Timeout);
     }
     host.wait(0);
     assert_eq!(offsets(&mut host), [0, 1, 2, 3, 0, 1, 2, 3]);
@@ -120,7 +120,7 @@ fn suspended_requests_without_acks_survive_a_disconnect() {
     for _ in 0..3 {
         assert!(host.round_trip_on(FIRST, 9, &heavy(&["a"], 0)).is_none());
     }
-    host.handle(Input::Closed { connection: FIRST });
+    host.handle(Call::Closed { connection: FIRST });
     assert_eq!(host.end_offset("a"), 1);
     host.wait(0);
     assert_eq!(host.end_offset("a"), 6);
@@ -140,7 +140,7 @@ fn searches_by_timestamp_are_spread_over_turns() {
         .with_replica_id(-1)
         .with_topics(topics.into());
     assert!(host.round_trip_on(FIRST, 5, &request).is_none());
-    host.handle(Input::Timeout);
+    host.handle(Call::Timeout);
     assert!(host.sent.is_empty());
     host.wait(0);
     let (_, response) =
@@ -181,7 +181,7 @@ fn one_large_batch_takes_many_turns_and_is_stored_whole() {
                 .is_none()
         );
         for _ in 0..6 {
-            host.handle(Input::Timeout);
+            host.handle(Call::Timeout);
             assert_eq!(host.produce("plain", -1, &["x"]).0, 0);
             assert_eq!(host.end_offset(to), 0);
         }

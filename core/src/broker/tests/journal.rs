@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Input,
+    Call,
     single::{CLIENT, Host, produce_request},
 };
 use crate::{
@@ -30,7 +30,7 @@ fn produce(host: &mut Host, generation: &str, count: usize) -> usize {
         let request = produce_request("orders", -1, &[&value(generation, *number)]);
         let bytes = encode_request(9, 0, "test", &request).unwrap().slice(4..);
         let connection = CLIENT;
-        host.handle(Input::Frame { connection, bytes });
+        host.handle(Call::Frame { connection, bytes });
         host.sent.pop_front().is_some_and(|frame: Bytes| {
             let (_, response) =
                 decode_response::<ProduceRequestData>(9, &frame.slice(4..)).unwrap();
@@ -102,23 +102,17 @@ fn acknowledged_records_survive_a_crash_at_every_operation_while_the_ring_wraps(
 }
 
 #[test]
-fn large_and_small_batches_are_replayed_whoever_assembles_their_record() {
-    let generation = "x".repeat(5_000);
-    let [by_core, by_driver] = [true, false].map(|polls_outputs| {
-        let mut host = Host::start_serial(Disk::new(), 1, u64::MAX, &[]);
-        host.polls_outputs = polls_outputs;
-        host.create_orders();
-        assert_eq!(produce(&mut host, &generation, 5), 5);
-        assert_eq!(produce(&mut host, "small", 2), 2);
-        let mut disk = host.disk.clone();
-        disk.crash(Keep::None);
-        let mut restarted = start(disk, 2, u64::MAX);
-        assert_eq!(restarted.read_orders().1, 7);
-        assert!(restarted.content("orders-0") == host.content("orders-0"));
-        assert!(matches!(replayed(&restarted), Some((10_000.., false))));
-        host.disk.files(&FilePath::root(LogDirId(0)))["journal"].clone()
-    });
-    assert!(by_core == by_driver);
+fn large_and_small_batches_are_replayed() {
+    let mut host = Host::start_serial(Disk::new(), 1, u64::MAX, &[]);
+    host.create_orders();
+    assert_eq!(produce(&mut host, &"x".repeat(5_000), 5), 5);
+    assert_eq!(produce(&mut host, "small", 2), 2);
+    let mut disk = host.disk.clone();
+    disk.crash(Keep::None);
+    let mut restarted = start(disk, 2, u64::MAX);
+    assert_eq!(restarted.read_orders().1, 7);
+    assert!(restarted.content("orders-0") == host.content("orders-0"));
+    assert!(matches!(replayed(&restarted), Some((10_000.., false))));
 }
 
 #[test]
@@ -179,7 +173,7 @@ fn power_loss_restores_no_flushed_offset_that_a_start_did_not_see() {
 #[test]
 fn clean_shutdown_leaves_the_journal_empty() {
     let mut host = with_journaled_records();
-    host.handle(Input::Stop);
+    host.handle(Call::Stop);
     host.wait(1);
     let mut disk = host.lose_power(Keep::None);
     let root = FilePath::root(LogDirId(0));

@@ -4,7 +4,7 @@ use crate::test_requests::fetch_topic;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{
-    Input, Output,
+    Call, Effect,
     single::{Disk, Host},
 };
 use crate::{
@@ -77,10 +77,10 @@ impl Stalled {
         let peer = ([127, 0, 0, 1], 5000).into();
         for connection in (100..100 + CLIENTS).map(ConnectionId) {
             host.broker
-                .handle(host.now, Input::connected(connection, peer));
-            host.broker.handle(
+                .handle(host.now, Call::connected(connection, peer));
+            host.broker.call(
                 host.now,
-                Input::Frame {
+                Call::Frame {
                     connection,
                     bytes: bytes.clone(),
                 },
@@ -94,13 +94,13 @@ impl Stalled {
     fn settle(&mut self, host: &mut Host) {
         let mut ops: VecDeque<StorageOp> = VecDeque::new();
         loop {
-            while let Some(output) = host.broker.poll_output() {
+            while let Some(output) = super::single::poll_local_effect(&mut host.broker) {
                 match output {
-                    Output::Storage(op) => ops.push_back(op),
-                    Output::Send { connection, frame } => {
+                    Effect::Storage(op) => ops.push_back(op),
+                    Effect::Send { connection, frame } => {
                         drop(self.unsent.insert(connection, frame))
                     }
-                    Output::Event(Event::ConnectionEvicted { connection, .. }) => {
+                    Effect::Event(Event::ConnectionEvicted { connection, .. }) => {
                         self.unsent.remove(&connection);
                         self.evicted.push(connection.0);
                     }
@@ -114,7 +114,7 @@ impl Stalled {
             };
             let result = host.disk.run(op);
             host.broker
-                .handle(host.now, Input::Storage(Completion { id, result }));
+                .handle(host.now, Call::Storage(Completion { id, result }));
         }
     }
 
@@ -124,7 +124,7 @@ impl Stalled {
         while let Some((connection, frame)) = self.unsent.pop_first() {
             assert!(self.memory() <= BUDGET / 4);
             read.push((connection.0, frame.len()));
-            host.broker.handle(host.now, Input::Sent { connection });
+            host.broker.call(host.now, Call::Sent { connection });
             self.settle(host);
         }
         assert_eq!(
@@ -248,18 +248,18 @@ fn large_response_to_a_half_closed_connection_counts_until_it_has_left() {
     let bytes = encode_request(11, 1, "test", &request).unwrap().slice(4..);
     let (connection, peer) = (ConnectionId(100), ([127, 0, 0, 1], 5000).into());
     let now = host.now;
-    host.broker.handle(now, Input::connected(connection, peer));
-    host.broker.handle(now, Input::Frame { connection, bytes });
+    host.broker.call(now, Call::connected(connection, peer));
+    host.broker.call(now, Call::Frame { connection, bytes });
     host.broker
         .call(now, super::Call::EndOfStream { connection });
     let mut stalled = Stalled::default();
     stalled.settle(&mut host);
     assert!(stalled.memory() > 900_000 && host.broker.client_bytes() > 900_000);
 
-    host.broker.handle(now, Input::Sent { connection });
+    host.broker.call(now, Call::Sent { connection });
     assert!(matches!(
-        host.broker.poll_output(),
-        Some(Output::Close { .. })
+        super::single::poll_local_effect(&mut host.broker),
+        Some(Effect::Close { .. })
     ));
     assert_eq!(host.broker.client_bytes(), 0);
 }
@@ -291,7 +291,7 @@ fn large_batch_behind_a_small_one_gets_its_turn() {
         let second = &response.responses[1].partitions[0];
         sizes.push(second.records.as_ref().map_or(0, |it| it.len()));
         let (connection, _) = stalled.unsent.pop_first().unwrap();
-        host.broker.handle(host.now, Input::Sent { connection });
+        host.broker.call(host.now, Call::Sent { connection });
         stalled.settle(&mut host);
 
         // The others keep asking.
@@ -306,7 +306,7 @@ fn large_batch_behind_a_small_one_gets_its_turn() {
         );
         let bytes = bytes.unwrap().slice(4..);
         host.broker
-            .handle(host.now, Input::Frame { connection, bytes });
+            .handle(host.now, Call::Frame { connection, bytes });
         stalled.settle(&mut host);
     }
     assert!(sizes[0] == 0 && sizes.last() > Some(&900_000), "{sizes:?}");

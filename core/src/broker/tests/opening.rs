@@ -1,7 +1,7 @@
 //! Requests while logs are still opening, and clients that send faster than they read.
 
 use super::{
-    Input,
+    Call,
     single::{CLIENT, Disk, Host, produce_request},
 };
 use crate::test_requests::fetch_topic;
@@ -24,7 +24,7 @@ fn restarted() -> Host {
         host.produce(topic, -1, &["old"]);
     }
     let mut host = Host::start(host.stop(), 2, &[]);
-    host.handle(Input::connected(
+    host.handle(Call::connected(
         OTHER,
         std::net::SocketAddr::from(([127, 0, 0, 1], 5001)),
     ));
@@ -35,7 +35,7 @@ fn restarted() -> Host {
 fn send<R: ClientRequest>(host: &mut Host, connection: ConnectionId, version: i16, request: &R) {
     let frame = encode_request(version, 7, "test", request).unwrap();
     let bytes = frame.slice(4..);
-    host.handle(Input::Frame { connection, bytes });
+    host.handle(Call::Frame { connection, bytes });
 }
 
 fn values(host: &mut Host, topic: &str) -> Vec<String> {
@@ -72,7 +72,7 @@ fn disconnect_while_logs_open_keeps_only_acks_0_produces() {
         for value in ["first", "second"] {
             send(&mut host, OTHER, 9, &produce_request("a", acks, &[value]));
         }
-        host.handle(Input::Closed { connection: OTHER });
+        host.handle(Call::Closed { connection: OTHER });
         host.release_reads();
         assert_eq!(values(&mut host, "a"), expected, "acks={acks}");
         assert_eq!(host.pending_requests(), 0);
@@ -169,7 +169,7 @@ fn log_that_was_closed_for_a_stop_takes_nothing_that_comes_late() {
     both.topic_data
         .extend(produce_request("b", -1, &["first"]).topic_data);
     send(&mut host, CLIENT, 9, &both);
-    host.handle(Input::Stop);
+    host.handle(Call::Stop);
     host.wait(10_000);
     host.release_reads();
     let response = host.sent.pop_front().expect("a response");

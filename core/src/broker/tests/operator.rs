@@ -1,7 +1,7 @@
 //! Stops of one node and of all, and a setting that the controllers' files lack. All timeouts are the defaults.
 
 use super::{
-    Input,
+    Call,
     cluster::{CLIENT, Net},
     single::produce_request,
 };
@@ -66,9 +66,9 @@ fn nodes_that_all_stop_at_once_exit_cleanly_within_four_seconds() {
             let mut net = cluster(controllers);
             let (count, leader) = (net.nodes.len(), net.leader(controllers, "orders").unwrap());
             let frame = encode_request(9, 0, "test", &produce_request("orders", -1, &["x"]));
-            net.feed(leader, Input::request(CLIENT, &frame.unwrap()));
+            net.feed(leader, Call::request(CLIENT, &frame.unwrap()));
             for at in (0..count).map(|at| (at + first) % count) {
-                net.feed(at, Input::Stop);
+                net.feed(at, Call::Stop);
                 net.run(gap_ms, |_| false);
             }
             let took_ms = await_exit(&mut net, (0..count).collect());
@@ -87,7 +87,7 @@ fn broker_whose_peers_were_killed_waits_for_no_handover() {
         let mut net = cluster(0);
         net.kill((survivor + 1) % 3);
         net.kill((survivor + 2) % 3);
-        net.feed(survivor, Input::Stop);
+        net.feed(survivor, Call::Stop);
         let took_ms = await_exit(&mut net, vec![survivor]);
         assert!(took_ms < 4_000 && is_clean(&net, survivor), "{took_ms} ms");
     }
@@ -98,7 +98,7 @@ fn rolling_restart_hands_over_before_each_broker_exits() {
     for controllers in [0, 3] {
         let mut net = cluster(controllers);
         for at in 0..net.nodes.len() {
-            net.feed(at, Input::Stop);
+            net.feed(at, Call::Stop);
             await_exit(&mut net, vec![at]);
             if at >= controllers {
                 let other = controllers + (at + 1) % 3;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Input,
+    Call,
     cluster::Net,
     replica::{Pair, at},
     single::{CLIENT, Disk, Host, produce_request},
@@ -101,7 +101,7 @@ fn duplicate_waits_for_its_original_and_not_for_later_batches() {
     let mut pair = Pair::new();
     let retry = ConnectionId(9);
     let peer = ([127, 0, 0, 1], 5009).into();
-    pair.host.handle(Input::connected(retry, peer));
+    pair.host.handle(Call::connected(retry, peer));
     pair.begin(CLIENT, 9, 700, &request(0, 0, 1));
     pair.begin(CLIENT, 9, 701, &request(0, 1, 1));
     pair.begin(retry, 9, 702, &request(0, 0, 1).with_acks(1));

@@ -4,7 +4,7 @@ use crate::test_requests::{creatable_topic, create_topics_request, metadata_topi
 use std::{collections::BTreeSet, time::Duration};
 
 use super::{
-    Input,
+    Call,
     cluster::{Net, REPLICA},
 };
 use crate::{
@@ -137,7 +137,7 @@ fn lost_quorum_is_reported_and_does_not_block_shutdown() {
     let warned = |event: &Event| matches!(event, Event::QuorumWarning { .. });
     assert!(net.nodes[2].events.iter().any(warned));
     let sent_at = net.now.instant;
-    net.feed(2, Input::Stop);
+    net.feed(2, Call::Stop);
     assert!(net.run(30_000, |net| net.nodes[2].broker.is_none()));
     let took = net.now.instant.since(sent_at);
     assert!(took < Duration::from_secs(9), "{took:?}");

@@ -1,7 +1,7 @@
 //! Clients that share a quota take turns, and a change of the quota applies at once.
 
 use super::{
-    Input,
+    Call,
     single::{CLIENT, Disk, Host, produce_request},
 };
 use crate::{
@@ -29,7 +29,7 @@ fn host(clients: usize, properties: &[(&str, &str)]) -> Host {
     host.create("t");
     for client in 0..clients {
         let peer = ([127, 0, 0, 1], 5009).into();
-        host.handle(Input::connected(connection(client), peer));
+        host.handle(Call::connected(connection(client), peer));
     }
     host
 }
@@ -54,7 +54,7 @@ fn set(host: &mut Host, client_id: &str, key: &str, value: Option<f64>) {
 /// The client's number is its correlation id.
 fn send<R: ClientRequest>(host: &mut Host, client: usize, version: i16, request: &R) {
     let frame = encode_request(version, client as i32, "app", request).unwrap();
-    host.handle(Input::request(connection(client), &frame));
+    host.handle(Call::request(connection(client), &frame));
 }
 
 fn receive<R: ClientRequest>(host: &mut Host, version: i16) -> Option<(usize, R::Response)> {
@@ -184,7 +184,7 @@ fn parked_fetch_is_not_throttled_by_a_quota_that_was_removed() {
     set(&mut host, "app", QuotaKey::FETCH, None);
     let write = produce_request("t", 0, &[&"x".repeat(1_000)]);
     let frame = encode_request(9, 0, "test", &write).unwrap();
-    host.handle(Input::request(CLIENT, &frame));
+    host.handle(Call::request(CLIENT, &frame));
     host.wait(1_000);
     let (_, response) = receive::<FetchRequestData>(&mut host, 11).unwrap();
     assert!(

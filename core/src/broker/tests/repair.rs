@@ -1,7 +1,7 @@
 //! Replicas that are corrupt, missing or outdated, and checkpoints that find the disk full.
 
 use super::{
-    Input,
+    Call,
     cluster::Net,
     operator::{await_exit, is_clean},
     single::produce_request,
@@ -88,7 +88,7 @@ fn corrupt(net: &mut Net, at: usize) {
 
 fn stop(net: &mut Net, at: usize) {
     net.nodes[at].events.clear();
-    net.feed(at, Input::Stop);
+    net.feed(at, Call::Stop);
     await_exit(net, vec![at]);
 }
 

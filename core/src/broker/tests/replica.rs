@@ -4,7 +4,7 @@ use crate::test_requests::create_topics_request;
 use bytes::Bytes;
 
 use super::{
-    Input,
+    Call,
     single::{CLIENT, CONTROLLER, Disk, Host, produce_request},
 };
 use crate::{
@@ -44,7 +44,7 @@ impl Pair {
     pub(super) fn new() -> Self {
         let mut host = Host::start(Disk::default(), 1, &[]);
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5002));
-        host.handle(Input::connected(FOLLOWER, peer));
+        host.handle(Call::connected(FOLLOWER, peer));
         let epoch = register(&mut host);
         let topic = CreatableTopic {
             name: text("orders"),
@@ -105,7 +105,7 @@ impl Pair {
         request: &R,
     ) {
         let frame = encode_request(version, correlation_id, "test", request).unwrap();
-        self.host.handle(Input::request(connection, &frame));
+        self.host.handle(Call::request(connection, &frame));
     }
 
     pub(super) fn take<R: ClientRequest>(
@@ -291,7 +291,7 @@ fn delete_records_waits_for_the_follower() {
 fn clients_are_served_while_a_stopping_broker_hands_over() {
     let mut pair = Pair::new();
     pair.host.produce("orders", 1, &["a"]);
-    pair.host.handle(Input::Stop);
+    pair.host.handle(Call::Stop);
     // The other broker has not replayed the change yet.
     let response = pair.host.round_trip(12, &MetadataRequestData::default());
     assert_eq!(response.topics.len(), 1);

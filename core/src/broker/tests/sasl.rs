@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Input,
+    Call,
     single::{CLIENT, CONTROLLER, Disk, Host},
 };
 use crate::{
@@ -57,12 +57,12 @@ fn reconnect(host: &mut Host) {
     // Lets a delayed failure finish before the id is used again.
     host.wait(100);
     host.sent.clear();
-    host.handle(Input::Closed { connection: CLIENT });
-    host.handle(Input::connected(CLIENT, ([127, 0, 0, 1], 1).into()));
+    host.handle(Call::Closed { connection: CLIENT });
+    host.handle(Call::connected(CLIENT, ([127, 0, 0, 1], 1).into()));
 }
 
 fn send(host: &mut Host, bytes: Bytes) -> Option<Bytes> {
-    host.handle(Input::Frame {
+    host.handle(Call::Frame {
         connection: CLIENT,
         bytes,
     });
@@ -326,6 +326,9 @@ fn a_tls_listener_needs_a_handshake_and_a_certificate_does_not_replace_sasl() {
     settings[0].1 = "PLAINTEXT:SASL_SSL,CONTROLLER:SSL";
     let host = &mut Host::start(Disk::default(), 1, &settings);
     assert!(!is_served(host, CONTROLLER));
-    host.broker.on_peer_certificate(CLIENT, "alice");
+    host.handle(Call::PeerCertificate {
+        connection: CLIENT,
+        name: "alice".to_owned(),
+    });
     assert!(!is_served(host, CLIENT));
 }

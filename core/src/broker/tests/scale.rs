@@ -1,7 +1,7 @@
 //! Work on more logs or batches than one turn may handle.
 
 use super::{
-    Input,
+    Call,
     single::{CLIENT, Disk, Host, produce_request},
 };
 use crate::{
@@ -38,7 +38,7 @@ fn opening_all() -> Host {
     let bytes = encode_request(9, 7, "test", &produce_to_all())
         .unwrap()
         .slice(4..);
-    host.handle(Input::Frame {
+    host.handle(Call::Frame {
         connection: CLIENT,
         bytes,
     });
@@ -75,7 +75,7 @@ fn logs_open_and_close_in_batches_and_none_is_left_out() {
 #[test]
 fn a_shutdown_leaves_queued_logs_closed() {
     let mut host = opening_all();
-    host.handle(Input::Stop);
+    host.handle(Call::Stop);
     host.wait(5_000);
     host.release_reads();
     assert_eq!(opened_without_recovery(&host), 128);
@@ -133,17 +133,17 @@ fn describe_log_dirs_requests_that_waited_together_are_answered_in_separate_turn
     for connection in connections {
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5000));
         let listener = 0;
-        let connected = Input::Connected {
+        let connected = Call::Connected {
             connection,
             peer,
             listener,
         };
-        host.broker.handle(host.now, connected);
+        host.broker.call(host.now, connected);
         let bytes = bytes.clone();
         host.broker
-            .handle(host.now, Input::Frame { connection, bytes });
+            .handle(host.now, Call::Frame { connection, bytes });
     }
-    host.handle(Input::Closed {
+    host.handle(Call::Closed {
         connection: connections[0],
     });
 
@@ -153,6 +153,6 @@ fn describe_log_dirs_requests_that_waited_together_are_answered_in_separate_turn
             host.broker.deadline() <= Some(host.now.instant),
             answered < 3
         );
-        host.handle(Input::Timeout);
+        host.handle(Call::Timeout);
     }
 }

@@ -4,7 +4,7 @@ use crate::test_requests::fetch_topic;
 use bytes::Bytes;
 
 use super::{
-    Input,
+    Call,
     single::{CLIENT, Disk, Host, produce_request},
 };
 use crate::{
@@ -175,14 +175,14 @@ fn change_during_a_disk_read_comes_with_the_next_response() {
     }
     let mut host = Host::start(host.stop(), 2, &[]);
     let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5001));
-    host.handle(Input::connected(PRODUCER, peer));
+    host.handle(Call::connected(PRODUCER, peer));
     // Both logs are open after this, and the first record of one is only on disk.
     host.produce("bills", -1, &["b"]);
     host.produce("orders", -1, &["a"]);
     host.hold_reads();
     let both = [wanting(&[1]), wanting_of("bills", &[0])].concat();
     let frame = encode_request(VERSION, 900, "test", &request((0, 0), both)).unwrap();
-    host.handle(Input::request(CLIENT, &frame));
+    host.handle(Call::request(CLIENT, &frame));
     assert!(host.sent.is_empty(), "it waits for the disk");
     let produce = produce_request("orders", -1, &["b"]);
     host.round_trip_on(PRODUCER, 9, &produce)
@@ -204,7 +204,7 @@ fn change_during_a_disk_read_comes_with_the_next_response() {
 fn session_long_poll_completes_when_a_partition_has_records() {
     let mut host = host();
     let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5001));
-    host.handle(Input::connected(PRODUCER, peer));
+    host.handle(Call::connected(PRODUCER, peer));
     let id = host
         .round_trip(VERSION, &request((0, 0), wanting(&[0])))
         .session_id;
@@ -213,10 +213,10 @@ fn session_long_poll_completes_when_a_partition_has_records() {
         ..request((id, 1), Vec::new())
     };
     let frame = encode_request(VERSION, 900, "test", &waiting).unwrap();
-    host.handle(Input::request(CLIENT, &frame));
+    host.handle(Call::request(CLIENT, &frame));
     assert!(host.sent.is_empty(), "it waits");
     let produce = encode_request(9, 901, "test", &produce_request("orders", 0, &["a"])).unwrap();
-    host.handle(Input::request(PRODUCER, &produce));
+    host.handle(Call::request(PRODUCER, &produce));
     let response = host.sent.pop_front().expect("a response");
     let (_, response) = decode_response::<FetchRequestData>(VERSION, &response.slice(4..)).unwrap();
     assert_eq!(reported(&response).1[0].0, 1);
@@ -225,7 +225,7 @@ fn session_long_poll_completes_when_a_partition_has_records() {
         ..request((id, 2), wanting(&[1]))
     };
     let frame = encode_request(VERSION, 902, "test", &frame).unwrap();
-    host.handle(Input::request(CLIENT, &frame));
+    host.handle(Call::request(CLIENT, &frame));
     assert!(host.sent.is_empty(), "there is nothing more");
     host.wait(500);
     let response = host.sent.pop_front().expect("the wait is over");

@@ -1,7 +1,7 @@
 //! A follower that freezes or limps, a leader whose disk is full, and a wrong clock. All timeouts are the defaults.
 
 use super::{
-    Input,
+    Call,
     cluster::{CLIENT, Net},
     single::{Disk, Host, lone_broker, produce_request},
 };
@@ -68,7 +68,7 @@ impl Cluster {
                 self.freeze(*at, 500);
             }
             if self.waited_ms.is_none() {
-                self.net.feed(self.leader, Input::request(CLIENT, &frame));
+                self.net.feed(self.leader, Call::request(CLIENT, &frame));
             }
             self.net.run(10, |_| false);
             let waited_ms = self.waited_ms.unwrap_or(0) + 10;
@@ -310,7 +310,7 @@ fn frozen_follower_keeps_no_completed_request_in_memory() {
     let frame = encode_request(9, 0, "test", &request).unwrap();
     cluster
         .net
-        .feed(cluster.leader, Input::request(CLIENT, &frame));
+        .feed(cluster.leader, Call::request(CLIENT, &frame));
     cluster.net.run(100, |_| false);
     assert_eq!(cluster.net.nodes[cluster.leader].responses.len(), 1);
     assert!(frame.is_unique());
@@ -323,7 +323,7 @@ fn clock_that_jumps_while_the_log_directory_is_read_is_not_believed() {
     (host.broker, host.disk) = (lone_broker(host.now, 2, &[]), Disk::default());
     let started = host.now.wall;
     host.now.wall = Timestamp::from_millis(started.as_millis() + 30 * 86_400_000);
-    host.handle(Input::Timeout);
+    host.handle(Call::Timeout);
     assert!(host.broker.is_ready());
     let clock = &host.broker.cluster.as_ref().unwrap().agreement.clock;
     assert_eq!(clock.expiry_time(host.now.instant), started);

@@ -52,8 +52,6 @@ pub(in crate::broker) struct Host {
     pub(in crate::broker) longest_turn: usize,
     /// If set, storage operations run and complete one at a time.
     pub(super) serial: Option<SerialDisk>,
-    /// Whether effects are taken with `poll_output`, so that the broker assembles the journal's records.
-    pub(super) polls_outputs: bool,
 }
 
 /// The operations of a broker that can die between any two of them.
@@ -79,7 +77,7 @@ impl SerialDisk {
     }
 }
 
-impl Input {
+impl Call {
     /// A connection to the first listener.
     pub(in crate::broker) const fn connected(
         connection: ConnectionId,
@@ -158,12 +156,11 @@ impl Host {
             held: None,
             longest_turn: 0,
             serial,
-            polls_outputs: false,
         };
         host.drain();
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5000));
         for (connection, listener) in [(CLIENT, 0), (CONTROLLER, 1)] {
-            host.handle(Input::Connected {
+            host.handle(Call::Connected {
                 connection,
                 peer,
                 listener,
@@ -172,12 +169,12 @@ impl Host {
         host
     }
 
-    pub(in crate::broker) fn handle(&mut self, input: Input) {
+    pub(in crate::broker) fn handle(&mut self, input: Call) {
         self.turn(input);
         self.drain();
     }
 
-    fn turn(&mut self, input: Input) {
+    fn turn(&mut self, input: Call) {
         let work = counted_turn(&mut self.broker, self.now, input);
         self.longest_turn = self.longest_turn.max(work);
     }
@@ -195,16 +192,8 @@ impl Host {
     pub(in crate::broker) fn release_reads(&mut self) -> usize {
         let held = self.held.take().unwrap_or_default();
         let count = held.len();
-        self.handle(Input::StorageMany(held));
+        self.handle(Call::StorageMany(held));
         count
-    }
-
-    /// Store requests and the schema registry's outcomes stay in the broker, for the tests that look at them.
-    fn poll_effect(&mut self) -> Option<Effect> {
-        if self.polls_outputs || self.broker.outputs.is_empty() {
-            return self.broker.poll_output().map(Effect::from);
-        }
-        Some(self.broker.poll_effect()?.assemble(&mut Default::default()))
     }
 
     /// Performs all outputs; fsyncs run together, once nothing else is left.
@@ -213,7 +202,7 @@ impl Host {
         let mut sent = VecDeque::new();
         loop {
             let mut done = Vec::new();
-            while let Some(effect) = self.poll_effect() {
+            while let Some(effect) = poll_local_effect(&mut self.broker) {
                 match effect {
                     Effect::Storage(op) if let Some(serial) = &mut self.serial => {
                         serial.waiting.push_back((self.disk.tick, op))
@@ -251,12 +240,12 @@ impl Host {
                 .as_mut()
                 .and_then(|it| it.perform_next(&mut self.disk))
             {
-                self.turn(Input::Storage(completion));
+                self.turn(Call::Storage(completion));
                 continue;
             }
             if done.is_empty() {
                 if let Some(connection) = sent.pop_front() {
-                    self.turn(Input::Sent { connection });
+                    self.turn(Call::Sent { connection });
                     continue;
                 }
                 if syncs.is_empty() {
@@ -265,7 +254,7 @@ impl Host {
                 self.sync_rounds += 1;
                 done = std::mem::take(&mut syncs);
             }
-            self.turn(Input::StorageMany(done));
+            self.turn(Call::StorageMany(done));
         }
     }
 
@@ -287,7 +276,7 @@ impl Host {
     ) -> Option<R::Response> {
         self.correlation_id += 1;
         let frame = encode_request(version, self.correlation_id, "test", request).unwrap();
-        self.handle(Input::request(connection, &frame));
+        self.handle(Call::request(connection, &frame));
         let response = self.sent.pop_front()?;
         Some(
             decode_response::<R>(version, &response.slice(4..))
@@ -319,7 +308,7 @@ impl Host {
             .deadline()
             .is_some_and(|deadline| deadline <= self.now.instant)
         {
-            self.handle(Input::Timeout);
+            self.handle(Call::Timeout);
         }
     }
 
@@ -413,16 +402,26 @@ impl Host {
     }
 
     pub(in crate::broker) fn stop(mut self) -> Disk {
-        self.handle(Input::Stop);
+        self.handle(Call::Stop);
         assert!(self.stopped, "{:?}", self.broker.stage);
         self.disk
     }
 }
 
+/// Takes the next effect, but leaves the store requests and the schema registry's outcomes to the tests that look at them.
+pub(in crate::broker) fn poll_local_effect(broker: &mut Broker) -> Option<Effect> {
+    Some(
+        broker
+            .outputs
+            .pop_front()?
+            .assemble(&mut Default::default()),
+    )
+}
+
 /// Handles an input and returns its work: the visited entries, the outputs, and every 8 bytes that are sent.
-pub(in crate::broker) fn counted_turn(broker: &mut Broker, now: Now, input: Input) -> usize {
+pub(in crate::broker) fn counted_turn(broker: &mut Broker, now: Now, input: Call) -> usize {
     visits::take();
-    broker.handle(now, input);
+    broker.call(now, input);
     let outputs = broker.outputs.iter().map(|output| match output {
         Effect::Send { frame, .. } => 1 + frame.len() / 8,
         _ => 1,
@@ -524,8 +523,8 @@ fn writes_that_end_together_share_a_sync() {
     for number in 0..5 {
         let request = produce_request("orders", 1, &["b"]);
         let frame = encode_request(9, 100 + number, "test", &request).unwrap();
-        let input = Input::request(CLIENT, &frame);
-        host.broker.handle(host.now, input);
+        let input = Call::request(CLIENT, &frame);
+        host.broker.call(host.now, input);
     }
     host.drain();
     assert_eq!(host.sent.len(), 5);

@@ -1,12 +1,13 @@
 //! Resolves a controller's id to an address.
 
+use std::collections::BTreeMap;
+
 use crate::{
     boundary::BrokerConfig,
     client::Address,
     cluster::Cluster,
     ids::{Epoch, NodeId},
     raft::{Endpoint, PeerSettings, Voter},
-    sorted::SortedMap,
 };
 
 /// The placeholder id under which the leader dials a node that is about to become a voter.
@@ -28,7 +29,7 @@ struct LeaderAddress {
 pub(in crate::cluster) struct Addresses {
     pub(super) listener: String,
     /// `controller.quorum.voters` and the placeholders.
-    fixed: SortedMap<NodeId, Address>,
+    fixed: BTreeMap<NodeId, Address>,
     leader: Option<LeaderAddress>,
 }
 

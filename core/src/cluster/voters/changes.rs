@@ -1,7 +1,7 @@
 //! The leader's queue of voter requests. The first one waits for its preconditions, probes a new voter, appends its change and
 //! responds when that is committed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
@@ -25,7 +25,6 @@ use crate::{
     planted::Planted,
     protocol::{ErrorCode, ResponseBody},
     raft::Voter,
-    sorted::SortedMap,
     storage::StorageQueue,
     time::{Instant, Now},
 };
@@ -251,7 +250,7 @@ impl Cluster {
             .chain([voter])
             .map(bootstrap::voter_record);
         let entries = self.image().voters().iter().cloned().chain(entries);
-        let mut roster: SortedMap<NodeId, VoterV1> = SortedMap::new();
+        let mut roster: BTreeMap<NodeId, VoterV1> = BTreeMap::new();
         roster.extend(entries.map(|entry| (entry.node_id, entry)));
         if step == Step::Remove {
             roster.remove(&voter.id);

@@ -1,6 +1,6 @@
 //! Resolves a config's effective value from the topic, dynamic, static and default layers.
 
-use std::sync::LazyLock;
+use std::{collections::BTreeSet, sync::LazyLock};
 
 use super::{
     OverrideMap, broker_keys,
@@ -13,7 +13,6 @@ use super::{
     synonyms::{broker_config_group, topic_synonyms},
     topic_keys,
 };
-use crate::sorted::SortedSet;
 
 /// The layer that a value comes from, as `DescribeConfigs` reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +64,7 @@ pub struct SynonymValue {
 }
 
 /// The default log config and the broker configs that affect it. Cached, because every topic needs it.
-static LOG_DEFAULTS: LazyLock<(SortedSet<&'static str>, LogConfig)> = LazyLock::new(|| {
+static LOG_DEFAULTS: LazyLock<(BTreeSet<&'static str>, LogConfig)> = LazyLock::new(|| {
     let synonyms = topic_keys()
         .iter()
         .flat_map(|key| key.synonyms())
@@ -146,7 +145,7 @@ impl<'layers> Layers<'layers> {
         self.broker
     }
 
-    pub(super) fn set_any(&self, names: &SortedSet<&'static str>) -> bool {
+    pub(super) fn set_any(&self, names: &BTreeSet<&'static str>) -> bool {
         [
             self.fixed.values(),
             self.cluster_default,

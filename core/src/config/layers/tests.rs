@@ -81,9 +81,9 @@ fn synonyms_start_at_the_requested_name() {
 fn default_flush_policy_is_durable() {
     let (file, none) = (StaticConfig::default(), OverrideMap::new());
     let layers = Layers::new(&file, &none, &none);
-    assert!(layers.log_defaults().flushes_before_answer());
+    assert!(layers.log_defaults().is_durable());
     let kafka = map(&[("flush.messages", "9223372036854775807")]);
-    assert!(!layers.log_config(&kafka).unwrap().flushes_before_answer());
+    assert!(!layers.log_config(&kafka).unwrap().is_durable());
 }
 
 #[test]

@@ -12,7 +12,6 @@ use crate::{
     },
     ids::NodeId,
     protocol::balancing::{BalanceCommand, BalanceReport, PlannedMove},
-    sorted::StableSort,
 };
 
 impl Balancer {
@@ -103,7 +102,7 @@ impl Balancer {
             .extend(listed.map(|it| PlannedMove::new(name(image, it.key), it.from, it.to)));
         reply
             .moves
-            .stable_sort_by(|one, other| one.partition.cmp(&other.partition));
+            .sort_by(|one, other| one.partition.cmp(&other.partition));
         reply
     }
 

@@ -1,5 +1,7 @@
 //! Grows the internal topics of a cluster that created them while it had too few brokers.
 
+use std::collections::BTreeMap;
+
 use crate::{
     config::{Layers, topic_keys},
     controller::{
@@ -9,7 +11,6 @@ use crate::{
     },
     ids::{TopicIdPartition, Uuid},
     registry,
-    sorted::SortedMap,
 };
 
 const MIN_ISR: &str = topic_keys::MIN_INSYNC_REPLICAS.name();
@@ -19,7 +20,7 @@ pub(super) fn wanted_factors(
     image: &MetadataImage,
     layers: &Layers<'_>,
     brokers: usize,
-) -> SortedMap<Uuid, usize> {
+) -> BTreeMap<Uuid, usize> {
     let wanted = |name: &&str| {
         Some((
             image.topic(name)?.id(),

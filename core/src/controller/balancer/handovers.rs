@@ -6,7 +6,10 @@
 //! The requests are in memory only. A new controller derives those of reassignments again, and leaves the others to the next
 //! preferred election.
 
-use std::ops::Bound;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use crate::{
     capacity::Capacity,
@@ -18,19 +21,18 @@ use crate::{
     ids::{NodeId, TopicIdPartition},
     planted::{Planted, PlantedSet},
     protocol::private::HandoverRequests,
-    sorted::{SortedMap, SortedSet},
 };
 
 #[derive(Debug, Default)]
 pub(in crate::controller) struct Handovers {
-    by_leader: SortedMap<NodeId, Requests>,
+    by_leader: BTreeMap<NodeId, Requests>,
     /// The brokers of an earlier release, which cannot be asked.
-    unable: SortedSet<NodeId>,
+    unable: BTreeSet<NodeId>,
 }
 
 #[derive(Debug, Default)]
 struct Requests {
-    successors: SortedMap<TopicIdPartition, NodeId>,
+    successors: BTreeMap<TopicIdPartition, NodeId>,
     /// The last partition sent in this round. A round ends with a response that has none.
     sent: Option<TopicIdPartition>,
 }
@@ -44,7 +46,7 @@ impl Handovers {
         records: Vec<Record>,
     ) -> Vec<Record> {
         let mut kept = Vec::with_capacity(records.len());
-        let mut announcements = SortedMap::new();
+        let mut announcements = BTreeMap::new();
         for record in records {
             let Record::PartitionChange(change) = &record else {
                 kept.push(record);

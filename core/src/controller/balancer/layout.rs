@@ -1,11 +1,11 @@
 //! The balancing algorithm, on a copy of the assignments. It counts replicas and preferred leaders, not bytes.
 
-use std::{cmp::Reverse, collections::VecDeque};
-
-use crate::{
-    ids::{NodeId, TopicIdPartition, Uuid},
-    sorted::{SortedMap, SortedSet, StableSort},
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, VecDeque},
 };
+
+use crate::ids::{NodeId, TopicIdPartition, Uuid};
 
 /// The number of candidate partitions compared for one move, which keeps a move's cost independent of the cluster's size.
 const SAMPLE: usize = 32;
@@ -22,8 +22,8 @@ pub(super) struct Assignment {
 /// Replicas or leaders per broker, in total and by topic.
 #[derive(Debug, Default)]
 struct Counts {
-    total: SortedMap<NodeId, i64>,
-    by_topic: SortedMap<(NodeId, Uuid), i64>,
+    total: BTreeMap<NodeId, i64>,
+    by_topic: BTreeMap<(NodeId, Uuid), i64>,
 }
 
 impl Counts {
@@ -44,14 +44,14 @@ impl Counts {
 }
 
 /// The movable partitions that the first broker leads and the second follows.
-type Handovers = SortedMap<(NodeId, NodeId), SortedSet<usize>>;
+type Handovers = BTreeMap<(NodeId, NodeId), BTreeSet<usize>>;
 
 #[derive(Debug)]
 pub(super) struct Layout<'racks> {
     assignments: Vec<Assignment>,
     /// The brokers that share the load.
     brokers: Vec<NodeId>,
-    racks: SortedMap<NodeId, &'racks str>,
+    racks: BTreeMap<NodeId, &'racks str>,
     replicas: Counts,
     leaders: Counts,
 }
@@ -60,10 +60,10 @@ impl<'racks> Layout<'racks> {
     pub(super) fn new(
         mut assignments: Vec<Assignment>,
         brokers: Vec<NodeId>,
-        racks: SortedMap<NodeId, &'racks str>,
+        racks: BTreeMap<NodeId, &'racks str>,
     ) -> Self {
         // A fixed shuffle, so that every sample mixes topics.
-        assignments.stable_sort_by_key(
+        assignments.sort_by_key(
             |Assignment {
                  key:
                      TopicIdPartition {
@@ -165,7 +165,7 @@ impl<'racks> Layout<'racks> {
     }
 
     /// Adds replicas to the movable partitions of some topics, until they have the given number.
-    pub(super) fn grow(&mut self, factors: &SortedMap<Uuid, usize>) {
+    pub(super) fn grow(&mut self, factors: &BTreeMap<Uuid, usize>) {
         for at in 0..self.assignments.len() {
             let Assignment {
                 key: TopicIdPartition {
@@ -199,7 +199,7 @@ impl<'racks> Layout<'racks> {
 
     /// Moves replicas from the fullest to the emptiest broker until no allowed move narrows a gap.
     pub(super) fn level_replicas(&mut self) {
-        let mut hosted: SortedMap<NodeId, VecDeque<usize>> = SortedMap::new();
+        let mut hosted: BTreeMap<NodeId, VecDeque<usize>> = BTreeMap::new();
         let mut movable: Vec<(usize, &Assignment)> = self
             .assignments
             .iter()
@@ -207,7 +207,7 @@ impl<'racks> Layout<'racks> {
             .filter(|(_, it)| it.is_movable)
             .collect();
         // Redirecting a replica that moves anyway is free.
-        movable.stable_sort_by_key(|(_, assignment)| assignment.from == assignment.to);
+        movable.sort_by_key(|(_, assignment)| assignment.from == assignment.to);
         for (at, assignment) in movable {
             for broker in &assignment.to {
                 hosted.entry(*broker).or_default().push_back(at);
@@ -216,7 +216,7 @@ impl<'racks> Layout<'racks> {
         let before = self.replicas.total.clone();
         let mut has_moved = true;
         while std::mem::take(&mut has_moved) {
-            let mut exhausted = SortedSet::new();
+            let mut exhausted = BTreeSet::new();
             while let Some((from, to)) = self.widest_gap(&exhausted) {
                 let Some(at) = self.take_best(hosted.entry(from).or_default(), from, to) else {
                     exhausted.insert((from, to));
@@ -266,11 +266,11 @@ impl<'racks> Layout<'racks> {
             .iter()
             .map(|id| (counts.of(*id), *id))
             .collect();
-        ranked.stable_sort();
+        ranked.sort();
         ranked
     }
 
-    fn widest_gap(&self, exhausted: &SortedSet<(NodeId, NodeId)>) -> Option<(NodeId, NodeId)> {
+    fn widest_gap(&self, exhausted: &BTreeSet<(NodeId, NodeId)>) -> Option<(NodeId, NodeId)> {
         let ranked = self.ranked(&self.replicas);
         ranked.iter().rev().find_map(|(most, from)| {
             let emptier = ranked.iter().take_while(|(count, _)| most - count >= 2);
@@ -352,7 +352,7 @@ impl<'racks> Layout<'racks> {
         if ranked.first()?.0 > most {
             return None;
         }
-        let mut seen = SortedSet::from([start]);
+        let mut seen = BTreeSet::from([start]);
         let mut frontier = VecDeque::from([(start, Vec::new())]);
         while let Some((from, path)) = frontier.pop_front() {
             for &(count, to) in &ranked {

@@ -15,6 +15,8 @@ mod plan;
 mod tests;
 
 pub(crate) use self::growth::internal_partitions_to_grow;
+use std::collections::{BTreeMap, BTreeSet};
+
 use self::{handovers::Handovers, plan::Plan};
 use super::{
     Capability,
@@ -26,7 +28,6 @@ use crate::{
     capacity::Capacity,
     config::{broker_keys, topic_keys},
     ids::{NodeId, TopicIdPartition, TopicPartition},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -41,7 +42,7 @@ pub(super) struct Balancer {
     /// Whether the last step found an automatic rebalance in progress.
     is_automatic_run: bool,
     /// Reassignments that may have become ready to complete.
-    changed: SortedSet<TopicIdPartition>,
+    changed: BTreeSet<TopicIdPartition>,
     /// Brokers that registered for the first time in this turn.
     registered: Vec<NodeId>,
     /// Whether the internal topics may have become able to grow, without a new broker: their factor is read from a file.
@@ -52,7 +53,7 @@ pub(super) struct Balancer {
     is_dirty: bool,
     step_at: Option<Instant>,
     complete_at: Option<Instant>,
-    unregister_at: SortedMap<NodeId, Instant>,
+    unregister_at: BTreeMap<NodeId, Instant>,
 }
 
 impl Balancer {
@@ -251,7 +252,7 @@ impl Balancer {
             .layers(image)
             .get(broker_keys::SEEDLOG_BALANCE_MAX_MOVES_PER_BROKER)
             .unwrap_or(1);
-        let mut incoming: SortedMap<NodeId, i64> = SortedMap::new();
+        let mut incoming: BTreeMap<NodeId, i64> = BTreeMap::new();
         for (_, partition) in moves_in_progress(image).filter(|(_, it)| it.leader != NO_LEADER) {
             for broker in without(&partition.incoming_replicas(), &partition.isr) {
                 *incoming.entry(broker).or_default() += 1;

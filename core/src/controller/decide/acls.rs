@@ -1,5 +1,7 @@
 //! CreateAcls, DeleteAcls and DescribeAcls.
 
+use std::collections::BTreeSet;
+
 use super::{Decision, RECORDS_PER_REQUEST_MAX};
 use crate::{
     acl::{Acl, AclFilter},
@@ -14,7 +16,6 @@ use crate::{
             describe_acls_response::{AclDescription, DescribeAclsResource},
         },
     },
-    sorted::SortedSet,
 };
 
 /// Repeated filters multiply the work and the response of a DeleteAcls request.
@@ -48,7 +49,7 @@ pub(crate) fn create(
             Some(&message),
         ));
     }
-    let mut new = SortedSet::new();
+    let mut new = BTreeSet::new();
     let mut reply = CreateAclsResponseData::default();
     for creation in &request.creations {
         let acl = Acl::from(creation);
@@ -89,7 +90,7 @@ pub(crate) fn delete(
     image: &MetadataImage,
     request: &DeleteAclsRequestData,
 ) -> Decision<DeleteAclsResponseData> {
-    let mut deleted = SortedSet::new();
+    let mut deleted = BTreeSet::new();
     let mut reply = DeleteAclsResponseData::default();
     let (mut comparisons, mut matches, mut bytes) = (0, 0, 0);
     for wire in &request.filters {

@@ -1,5 +1,7 @@
 //! `IncrementalAlterConfigs`, versions 0 and 1.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     ApiError, ConfigTarget, Decision, DecisionContext, EXCESSIVELY_LARGE, RECORDS_PER_REQUEST_MAX,
     min_isr::{MIN_INSYNC_REPLICAS, clear_outdated_elr},
@@ -24,7 +26,6 @@ use crate::{
         records::{ConfigV1, Record},
     },
     ids::NodeId,
-    sorted::{SortedMap, SortedSet},
 };
 
 /// The most UTF-16 units that a value may have.
@@ -40,8 +41,8 @@ pub fn alter_configs(
 ) -> Decision<IncrementalAlterConfigsResponseData> {
     let mut records = Vec::new();
     let mut responses = Vec::with_capacity(request.resources.len());
-    let mut seen = SortedSet::new();
-    let mut duplicated = SortedSet::new();
+    let mut seen = BTreeSet::new();
+    let mut duplicated = BTreeSet::new();
     let is_too_much = request.resources.len() > RECORDS_PER_REQUEST_MAX;
     for resource in &request.resources {
         let key = (resource.resource_type, resource.resource_name.as_str());
@@ -142,7 +143,7 @@ fn alter_resource(
 
 fn check_shape(resource: &AlterConfigsResource) -> Result<(), ApiError> {
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
-    let mut names = SortedSet::new();
+    let mut names = BTreeSet::new();
     if !resource
         .configs
         .iter()
@@ -200,11 +201,11 @@ fn apply(
     let mut list: Vec<&str> = current.split(',').filter(|item| !item.is_empty()).collect();
     let items = split_as_java(items);
     if matches!(operation, Operation::Append(_)) {
-        let mut known: SortedSet<&str> = list.iter().copied().collect();
+        let mut known: BTreeSet<&str> = list.iter().copied().collect();
         list.extend(items.into_iter().filter(|item| known.insert(item)));
     } else {
         // Each listed item removes its first occurrence.
-        let mut less: SortedMap<&str, usize> = SortedMap::new();
+        let mut less: BTreeMap<&str, usize> = BTreeMap::new();
         for item in items {
             *less.entry(item).or_default() += 1;
         }

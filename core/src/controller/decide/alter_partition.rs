@@ -1,5 +1,7 @@
 //! `AlterPartition`, versions 2 and 3: a leader changes its partition's ISR (KIP-497, 841, 903).
 
+use std::collections::BTreeSet;
+
 use super::{
     ApiError, Decision, DecisionContext,
     brokers::check_broker_epoch,
@@ -19,7 +21,6 @@ use crate::{
     },
     ids::{Epoch, NodeId, TopicIdPartition},
     planted::Planted,
-    sorted::SortedSet,
 };
 
 /// The first version that names the epoch of each member.
@@ -49,7 +50,7 @@ pub(in crate::controller) fn alter_partition_for(
     let leader = NodeId(request.broker_id);
     let _ = check_broker_epoch(image, leader, request.broker_epoch)?;
     let mut records = Vec::new();
-    let mut altered = SortedSet::new();
+    let mut altered = BTreeSet::new();
     let mut election_config = ElectionConfigReader::new(image, context);
     let mut topics = Vec::with_capacity(request.topics.len());
     for of_topic in &request.topics {
@@ -274,7 +275,7 @@ fn check_members(
     members: &[Member],
     leader_recovering: bool,
 ) -> Result<(), ErrorCode> {
-    let distinct: SortedSet<NodeId> = members.iter().map(|member| member.id).collect();
+    let distinct: BTreeSet<NodeId> = members.iter().map(|member| member.id).collect();
     // Unlike in Kafka, a leader may hand over to the other ISR members.
     let hands_over = !distinct.is_empty() && distinct.iter().all(|id| partition.isr.contains(id));
     let makes_sense = distinct.len() == members.len()

@@ -9,6 +9,8 @@
 //! Kafka lets a broker that leads nothing stop at once. Here its leaders must first see it leave their ISRs, so that no Produce
 //! waits for a stopped follower.
 
+use std::collections::BTreeSet;
+
 use super::{ApiError, Decision, sweep::Sweep};
 use crate::{
     controller::{
@@ -19,7 +21,6 @@ use crate::{
         records::{BrokerRegistrationChangeV1, Record},
     },
     ids::{NodeId, Uuid},
-    sorted::SortedSet,
 };
 
 /// The controller's soft state about a broker. It is not replicated, so a new controller starts without it.
@@ -131,7 +132,7 @@ pub fn broker_heartbeat(
 
 /// Returns the remaining directories if the heartbeat reports offline ones.
 fn still_online(broker: &BrokerImage, request: &BrokerHeartbeatRequestData) -> Option<Vec<Uuid>> {
-    let offline: SortedSet<Uuid> = request
+    let offline: BTreeSet<Uuid> = request
         .offline_log_dirs
         .iter()
         .copied()

@@ -1,6 +1,9 @@
 //! AlterClientQuotas and DescribeClientQuotas.
 
-use std::net::IpAddr;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use super::Decision;
 use crate::{
@@ -21,7 +24,6 @@ use crate::{
             describe_client_quotas_response as described,
         },
     },
-    sorted::{SortedMap, SortedSet},
 };
 
 const USER: &str = "user";
@@ -44,7 +46,7 @@ pub(crate) fn alter(
             Some(&message),
         ));
     }
-    let mut counts: SortedMap<QuotaKey<'_>, usize> = SortedMap::new();
+    let mut counts: BTreeMap<QuotaKey<'_>, usize> = BTreeMap::new();
     for entity in request.entries.iter().flat_map(entity) {
         *counts.entry(entity).or_default() += 1;
     }
@@ -104,7 +106,7 @@ fn changes<'a>(
     mut quota: QuotaKey<'a>,
     ops: &'a [OpData],
 ) -> Result<Vec<Record>, String> {
-    let (mut seen, mut records) = (SortedSet::new(), Vec::new());
+    let (mut seen, mut records) = (BTreeSet::new(), Vec::new());
     for op in ops {
         if !seen.insert(op.key.as_str()) {
             return Err("A quota key appears more than once.".into());
@@ -242,7 +244,7 @@ fn matches(request: &DescribeClientQuotasRequestData, quota: &QuotaKey<'_>) -> b
 
 fn validate_filter(components: &[ComponentData]) -> Result<(), (ErrorCode, &'static str)> {
     let invalid = |message| Err((ErrorCode::InvalidRequest, message));
-    let mut seen = SortedSet::new();
+    let mut seen = BTreeSet::new();
     for component in components {
         let kind = component.entity_type.as_str();
         if kind.is_empty() || !seen.insert(kind) {

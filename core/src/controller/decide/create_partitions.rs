@@ -1,5 +1,7 @@
 //! `CreatePartitions`, versions 0 to 3.
 
+use std::collections::BTreeSet;
+
 use rand::Rng;
 
 use super::{
@@ -17,7 +19,6 @@ use crate::{
         records::Record,
     },
     ids::NodeId,
-    sorted::SortedSet,
 };
 
 /// Adds partitions to existing topics; each topic succeeds or fails independently.
@@ -26,8 +27,8 @@ pub fn create_partitions(
     rng: &mut dyn Rng,
     request: &CreatePartitionsRequestData,
 ) -> Decision<CreatePartitionsResponseData> {
-    let mut seen = SortedSet::new();
-    let mut duplicated = SortedSet::new();
+    let mut seen = BTreeSet::new();
+    let mut duplicated = BTreeSet::new();
     for topic in &request.topics {
         if !seen.insert(topic.name.as_str()) {
             duplicated.insert(topic.name.as_str());

@@ -1,5 +1,7 @@
 //! `CreateTopics`, versions 2 to 7.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use rand::Rng;
 
 use super::{
@@ -20,7 +22,6 @@ use crate::{
         records::{ConfigV1, Record, TopicV1},
     },
     ids::Uuid,
-    sorted::{SortedMap, SortedSet},
 };
 
 const PARTITIONS_PER_REQUEST_MAX: i64 = 10_000;
@@ -88,9 +89,9 @@ pub fn create_topics(
 }
 
 /// Splits the names into unique and repeated ones.
-fn split_duplicates(request: &CreateTopicsRequestData) -> (SortedSet<&str>, SortedSet<&str>) {
-    let mut distinct = SortedSet::new();
-    let mut duplicated = SortedSet::new();
+fn split_duplicates(request: &CreateTopicsRequestData) -> (BTreeSet<&str>, BTreeSet<&str>) {
+    let mut distinct = BTreeSet::new();
+    let mut duplicated = BTreeSet::new();
     for topic in &request.topics {
         if !distinct.insert(topic.name.as_str()) {
             duplicated.insert(topic.name.as_str());
@@ -297,7 +298,7 @@ impl Creation<'_> {
         let reject =
             |message: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
         let mut factor = None;
-        let mut partitions = SortedMap::new();
+        let mut partitions = BTreeMap::new();
         for assignment in &topic.assignments {
             let number = assignment.partition_index;
             if partitions.contains_key(&number) {

@@ -1,5 +1,7 @@
 //! `AlterUserScramCredentials` and `DescribeUserScramCredentials`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     ApiError, Decision, EXCESSIVELY_LARGE, MESSAGES_PER_ANSWER_MAX, RECORDS_PER_REQUEST_MAX,
 };
@@ -25,7 +27,6 @@ use crate::{
         },
     },
     security::{ITERATIONS, Scram},
-    sorted::{SortedMap, SortedSet},
 };
 
 /// The longest user name, salt and salted password: the first two must fit a SASL token.
@@ -58,7 +59,7 @@ pub(crate) fn alter_credentials(
         .upsertions
         .iter()
         .map(|it| (it.name.as_str(), upsert(it)));
-    let mut outcomes: SortedMap<&str, Result<Record, ApiError>> = SortedMap::new();
+    let mut outcomes: BTreeMap<&str, Result<Record, ApiError>> = BTreeMap::new();
     for (user, outcome) in deletions.chain(upsertions) {
         let outcome = match outcomes.remove(user) {
             None => outcome,
@@ -87,7 +88,7 @@ pub(crate) fn reject_credentials(
     message: Option<&str>,
 ) -> AlterUserScramCredentialsResponseData {
     let deleted = request.deletions.iter().map(|it| it.name.as_str());
-    let users: SortedSet<&str> = deleted
+    let users: BTreeSet<&str> = deleted
         .chain(request.upsertions.iter().map(|it| it.name.as_str()))
         .collect();
     let results = users.into_iter().enumerate().map(|(index, user)| {
@@ -176,7 +177,7 @@ pub(crate) fn describe_credentials(
     request: &DescribeUserScramCredentialsRequestData,
 ) -> DescribeUserScramCredentialsResponseData {
     let stored = image.credentials.users();
-    let mut mentions: SortedMap<&str, usize> = SortedMap::new();
+    let mut mentions: BTreeMap<&str, usize> = BTreeMap::new();
     for user in request.users.iter().flatten() {
         *mentions.entry(user.name.as_str()).or_default() += 1;
     }

@@ -1,5 +1,7 @@
 //! `DeleteTopics`, versions 1 to 6.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{ApiError, Decision, DecisionContext, RECORDS_PER_REQUEST_MAX};
 use crate::{
     controller::{
@@ -12,7 +14,6 @@ use crate::{
     },
     ids::Uuid,
     registry,
-    sorted::{SortedMap, SortedSet},
 };
 
 /// Deletes topics by name or by id.
@@ -87,11 +88,11 @@ fn reject_all(
 /// Resolves the names and ids of one request to topics.
 #[derive(Default)]
 struct Deletion {
-    names: SortedSet<String>,
-    duplicate_names: SortedSet<String>,
-    ids: SortedSet<Uuid>,
-    duplicate_ids: SortedSet<Uuid>,
-    topics: SortedMap<Uuid, String>,
+    names: BTreeSet<String>,
+    duplicate_names: BTreeSet<String>,
+    ids: BTreeSet<Uuid>,
+    duplicate_ids: BTreeSet<Uuid>,
+    topics: BTreeMap<Uuid, String>,
     responses: Vec<DeletableTopicResult>,
 }
 

@@ -1,5 +1,7 @@
 //! `DescribeConfigs`, versions 1 to 4. Every broker serves it from its own image.
 
+use std::collections::BTreeSet;
+
 use super::{
     ApiError, ConfigTarget, DecisionContext, MESSAGES_PER_ANSWER_MAX,
     topic_name::invalid_topic_name,
@@ -19,7 +21,6 @@ use crate::{
         },
     },
     ids::NodeId,
-    sorted::SortedSet,
 };
 
 /// As in Kafka, a repeated resource is described again. The limit exists because each repeat can add 100 KB to the response.
@@ -50,7 +51,7 @@ pub fn describe_configs(
             synonyms: request.include_synonyms,
             documentation: request.include_documentation,
         };
-        let mut seen = SortedSet::new();
+        let mut seen = BTreeSet::new();
         let mut repeats = 0;
         let resources = request.resources.iter().filter(|resource| {
             let name = resource.resource_name.as_str();
@@ -318,7 +319,7 @@ fn synonym(entry: &SynonymValue) -> DescribeConfigsSynonym {
 }
 
 /// The requested config names; an empty or null list means all.
-struct Wanted<'request>(SortedSet<&'request str>);
+struct Wanted<'request>(BTreeSet<&'request str>);
 
 impl<'request> Wanted<'request> {
     fn of(resource: &'request DescribeConfigsResource) -> Self {

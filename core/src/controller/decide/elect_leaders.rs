@@ -1,5 +1,7 @@
 //! `ElectLeaders`, versions 0 to 2: preferred and unclean elections that an operator requests (KIP-460).
 
+use std::collections::BTreeSet;
+
 use super::{
     ApiError, Decision, DecisionContext, EXCESSIVELY_LARGE, MESSAGES_PER_ANSWER_MAX,
     RECORDS_PER_REQUEST_MAX,
@@ -18,7 +20,6 @@ use crate::{
         records::Record,
     },
     ids::{NodeId, TopicIdPartition},
-    sorted::SortedSet,
 };
 
 /// Elects leaders; each partition succeeds or fails independently.
@@ -54,7 +55,7 @@ pub(in crate::controller) fn elect_leaders_by(
         election,
         election_config: ElectionConfigReader::new(image, context),
         records: Vec::new(),
-        elected: SortedSet::new(),
+        elected: BTreeSet::new(),
         messages: 0,
     };
     let results = match &request.topic_partitions {
@@ -93,7 +94,7 @@ struct Electing<'image> {
     election: Election,
     election_config: ElectionConfigReader<'image>,
     records: Vec<Record>,
-    elected: SortedSet<TopicIdPartition>,
+    elected: BTreeSet<TopicIdPartition>,
     messages: usize,
 }
 

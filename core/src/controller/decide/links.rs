@@ -10,6 +10,8 @@
 //!
 //! A command for the whole link gives the link the same phase, and new topics take the link's.
 
+use std::collections::BTreeSet;
+
 use rand::Rng;
 
 use super::{
@@ -28,7 +30,6 @@ use crate::{
             Checkpoint, Failure, FailureKind, LinkAction, LinkCommand, LinkSpec, Phase,
         },
     },
-    sorted::SortedSet,
 };
 
 const LINKS_MAX: usize = 16;
@@ -272,7 +273,7 @@ fn select<'a>(
     link: &LinkV1,
     ids: Option<&[Uuid]>,
 ) -> Result<Vec<&'a MirrorTopicV1>, ApiError> {
-    let ids: Option<SortedSet<&Uuid>> = ids.map(SortedSet::from_iter);
+    let ids: Option<BTreeSet<&Uuid>> = ids.map(BTreeSet::from_iter);
     let mut topics = Vec::from_iter(image.links.topics_of(link.id));
     if let Some(ids) = ids {
         topics.retain(|it| ids.contains(&it.topic_id));

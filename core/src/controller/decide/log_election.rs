@@ -9,6 +9,8 @@
 //! | Every holder that has neither a new disk nor a corrupt log has reported | No better log can return |
 //! | The election is unclean | The operator accepted a loss |
 
+use std::collections::BTreeMap;
+
 use super::election::Proposal;
 use crate::{
     controller::{
@@ -22,7 +24,6 @@ use crate::{
         messages::AssignReplicasToDirsRequestData,
         private::{Carrier, LogReport},
     },
-    sorted::SortedMap,
 };
 
 /// One more than the number of disks that may be rolled back or lying.
@@ -32,7 +33,7 @@ const DURABLE_REPORTS_MIN: usize = 2;
 #[derive(Debug, Default)]
 pub(in crate::controller) struct LogReports {
     /// With the broker epoch of each report.
-    by_partition: SortedMap<TopicIdPartition, SortedMap<NodeId, (i64, LogReport)>>,
+    by_partition: BTreeMap<TopicIdPartition, BTreeMap<NodeId, (i64, LogReport)>>,
 }
 
 impl LogReports {

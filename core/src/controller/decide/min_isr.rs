@@ -3,6 +3,8 @@
 //! An ELR member has every committed record until the ISR is large enough to commit without it. Kafka clears the ELR on any
 //! change, after which one power loss can take committed records.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::ConfigTarget;
 use crate::{
     config::topic_keys,
@@ -11,14 +13,13 @@ use crate::{
         records::{PartitionChangeV1, Record},
     },
     ids::TopicIdPartition,
-    sorted::{SortedMap, SortedSet},
 };
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = topic_keys::MIN_INSYNC_REPLICAS.name();
 
 /// Returns the records that clear the ELR of each partition that can commit once `changes` apply.
 pub(super) fn clear_outdated_elr(image: &MetadataImage, changes: &[Record]) -> Vec<Record> {
-    let changed: SortedMap<(i8, &str), Option<&String>> = changes
+    let changed: BTreeMap<(i8, &str), Option<&String>> = changes
         .iter()
         .filter_map(|record| match record {
             Record::Config(it) if it.name == MIN_INSYNC_REPLICAS => Some((
@@ -37,7 +38,7 @@ pub(super) fn clear_outdated_elr(image: &MetadataImage, changes: &[Record]) -> V
         text.unwrap_or_else(stored)?.trim().parse().ok()
     };
     let brokers = image.brokers().keys();
-    let mut keys: SortedSet<_> = brokers
+    let mut keys: BTreeSet<_> = brokers
         .flat_map(|id| image.partitions_eligible_for(*id))
         .collect();
     keys.retain(

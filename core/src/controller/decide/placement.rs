@@ -8,7 +8,7 @@
 use rand::Rng;
 
 use super::{ApiError, ErrorCode};
-use crate::{controller::image::MetadataImage, ids::NodeId, sorted::StableSort};
+use crate::{controller::image::MetadataImage, ids::NodeId};
 
 /// A round robin that yields each broker at most once per round.
 #[derive(Debug, Default)]
@@ -94,7 +94,7 @@ impl Placer {
                 rack.live.brokers.push(broker.id);
             }
         }
-        racks.stable_sort_by(|a, b| a.name.cmp(&b.name));
+        racks.sort_by(|a, b| a.name.cmp(&b.name));
         for ring in racks
             .iter_mut()
             .flat_map(|rack| [&mut rack.fenced, &mut rack.live])

@@ -1,5 +1,7 @@
 //! `AlterPartitionReassignments` and `ListPartitionReassignments` (KIP-455, KIP-860).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     ApiError, Decision, DecisionContext, MESSAGES_PER_ANSWER_MAX,
     election_config::ElectionConfigReader, partitions::check_assignment, replica_set::retarget,
@@ -25,7 +27,6 @@ use crate::{
             },
         },
     },
-    sorted::{SortedMap, SortedSet},
 };
 
 /// Starts, redirects or cancels reassignments; each partition succeeds or fails by itself.
@@ -38,7 +39,7 @@ pub(in crate::controller) fn alter_reassignments(
         image,
         election_config: ElectionConfigReader::new(image, context),
         may_change_factor: request.allow_replication_factor_change,
-        accepted: SortedMap::new(),
+        accepted: BTreeMap::new(),
     };
     let mut errors = 0;
     let topics = request.topics.iter().map(|topic| {
@@ -73,7 +74,7 @@ struct Targets<'image> {
     image: &'image MetadataImage,
     election_config: ElectionConfigReader<'image>,
     may_change_factor: bool,
-    accepted: SortedMap<Uuid, SortedMap<i32, (&'image PartitionImage, Vec<NodeId>)>>,
+    accepted: BTreeMap<Uuid, BTreeMap<i32, (&'image PartitionImage, Vec<NodeId>)>>,
 }
 
 impl Targets<'_> {
@@ -146,7 +147,7 @@ pub(in crate::controller) fn list_reassignments(
     image: &MetadataImage,
     request: &ListPartitionReassignmentsRequestData,
 ) -> ListPartitionReassignmentsResponseData {
-    let mut named: SortedSet<(&str, i32)> = SortedSet::new();
+    let mut named: BTreeSet<(&str, i32)> = BTreeSet::new();
     for topic in request.topics.iter().flatten() {
         named.extend(
             topic
@@ -156,7 +157,7 @@ pub(in crate::controller) fn list_reassignments(
         );
     }
     let ids = |brokers: &[NodeId]| brokers.iter().map(|id| id.0).collect();
-    let mut topics: SortedMap<&str, Vec<OngoingPartitionReassignment>> = SortedMap::new();
+    let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
     for (
         TopicIdPartition {
             topic_id,

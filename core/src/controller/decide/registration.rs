@@ -3,6 +3,8 @@
 //! The previous incarnation is first fenced and removed from its partitions, a bounded number at a time. Only then does the new
 //! one get an epoch. Each step is derived from the image, so the work resumes after a controller failover or a retry.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     ApiError, Decision, DecisionContext,
     brokers::{BrokerSession, registration_change},
@@ -19,7 +21,6 @@ use crate::{
     },
     ids::{NodeId, Uuid},
     planted::Planted,
-    sorted::{SortedMap, SortedSet},
 };
 
 /// The next step of a registration.
@@ -167,7 +168,7 @@ fn check_features(
     image: &MetadataImage,
     request: &BrokerRegistrationRequestData,
 ) -> Result<(), ApiError> {
-    let mut supported = SortedMap::new();
+    let mut supported = BTreeMap::new();
     for feature in &request.features {
         let range = (feature.min_supported_version, feature.max_supported_version);
         supported.entry(feature.name.as_str()).or_insert(range);
@@ -178,7 +179,7 @@ fn check_features(
     }
     let named = supported.keys().copied();
     let finalized = image.features().keys().map(String::as_str);
-    let names: SortedSet<&str> = named.chain(finalized).collect();
+    let names: BTreeSet<&str> = named.chain(finalized).collect();
     for name in names {
         let level = image.feature_level(name);
         let (min, max) = supported.get(name).copied().unwrap_or((0, 0));
@@ -211,7 +212,7 @@ fn check_directories(
     if directories.iter().any(|id| u128::from_be_bytes(id.0) < 100) {
         return invalid("Reserved directory ID in request".to_owned());
     }
-    let distinct: SortedSet<Uuid> = directories.iter().copied().collect();
+    let distinct: BTreeSet<Uuid> = directories.iter().copied().collect();
     if distinct.len() != directories.len() {
         return invalid("Duplicate directory ID in request".to_owned());
     }

@@ -2,6 +2,8 @@
 //!
 //! A leader learns the result from the metadata log.
 
+use std::collections::BTreeSet;
+
 use super::{ApiError, is_internal_topic};
 use crate::{
     config::{
@@ -21,7 +23,6 @@ use crate::{
         messages::AssignReplicasToDirsRequestData,
         private::{Carrier, RemoteLogChange, RemoteLogChanges},
     },
-    sorted::SortedSet,
 };
 
 const ENABLE: &str = topic_keys::REMOTE_STORAGE_ENABLE.name();
@@ -57,7 +58,7 @@ pub(super) fn commit(
         .payload::<RemoteLogChanges>()
         .filter(|_| image.supports(Capability::TieredStorage))
         .unwrap_or_default();
-    let (mut seen, mut has_claim) = (SortedSet::new(), false);
+    let (mut seen, mut has_claim) = (BTreeSet::new(), false);
     changes
         .iter()
         .map_while(|change| Some((change.leader_epoch, Record::decode(change.record).ok()?)))

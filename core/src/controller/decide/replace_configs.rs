@@ -1,5 +1,7 @@
 //! `AlterConfigs`: an incremental change that also deletes every config that the request does not name.
 
+use std::collections::BTreeSet;
+
 use super::{ConfigTarget, Decision, DecisionContext, alter_configs};
 use crate::{
     controller::{image::MetadataImage, messages::wire_string},
@@ -8,7 +10,6 @@ use crate::{
         AlterConfigsResponseData, AlterableConfig, IncrementalAlterConfigsRequestData,
         alter_configs_request, alter_configs_response,
     },
-    sorted::SortedSet,
 };
 
 const SET: i8 = 0;
@@ -19,7 +20,7 @@ pub(crate) fn replace_configs(
     context: &DecisionContext<'_>,
     request: &AlterConfigsRequestData,
 ) -> Decision<AlterConfigsResponseData> {
-    let mut seen = SortedSet::new();
+    let mut seen = BTreeSet::new();
     let resources = request.resources.iter().map(|resource| {
         // A repeated resource is rejected anyway; expanding each repetition would multiply the size of the request.
         let is_first = seen.insert((resource.resource_type, resource.resource_name.as_str()));
@@ -52,7 +53,7 @@ fn operations(
             .with_value(value)
     };
     let configs = || resource.configs.iter();
-    let named: SortedSet<&str> = configs().map(|config| config.name.as_str()).collect();
+    let named: BTreeSet<&str> = configs().map(|config| config.name.as_str()).collect();
     let deleted = ConfigTarget::from_code(resource.resource_type)
         .into_iter()
         .flat_map(|target| {

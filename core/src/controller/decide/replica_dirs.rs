@@ -3,6 +3,8 @@
 //! An offline replica leaves the ISR and the ELR. Its directory id becomes one that no broker has registered, so it cannot be
 //! elected. Rejoining the ISR restores the id.
 
+use std::collections::BTreeSet;
+
 use super::{
     Decision, DecisionContext,
     brokers::check_broker_epoch,
@@ -26,7 +28,6 @@ use crate::{
         AssignReplicasToDirsRequestData, AssignReplicasToDirsResponseData,
         assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData},
     },
-    sorted::SortedSet,
 };
 
 pub(in crate::controller) fn assign_replicas_to_dirs(
@@ -47,7 +48,7 @@ pub(in crate::controller) fn assign_replicas_to_dirs(
         context,
         broker,
         election_config: ElectionConfigReader::new(image, context),
-        seen: SortedSet::new(),
+        seen: BTreeSet::new(),
         records: super::remote_logs::commit(image, request),
     };
     for directory in &request.directories {
@@ -84,7 +85,7 @@ struct Report<'a> {
     context: &'a DecisionContext<'a>,
     broker: &'a BrokerImage,
     election_config: ElectionConfigReader<'a>,
-    seen: SortedSet<TopicIdPartition>,
+    seen: BTreeSet<TopicIdPartition>,
     records: Vec<Record>,
 }
 

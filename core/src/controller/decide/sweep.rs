@@ -43,7 +43,7 @@ pub struct Slice {
     /// How many partitions were looked at.
     pub seen: usize,
     /// The partition after which the next slice resumes; `None` when the sweep is complete.
-    pub after: Option<(Uuid, i32)>,
+    pub after: Option<TopicIdPartition>,
 }
 
 /// Processes the next partitions of a sweep, at most `limit`.
@@ -102,7 +102,7 @@ pub(in crate::controller) fn sweep_slice_by(
     Slice {
         records,
         seen,
-        after: after.map(Into::into),
+        after,
     }
 }
 

@@ -1,6 +1,6 @@
 //! `UpdateFeatures`: all updates of a request succeed or fail together.
 
-use std::ops::RangeInclusive;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use super::Decision;
 use crate::{
@@ -22,7 +22,6 @@ use crate::{
             update_features_response::UpdatableFeatureResult,
         },
     },
-    sorted::SortedMap,
 };
 
 const UPGRADE: i8 = 1;
@@ -80,7 +79,7 @@ struct Proposal<'a> {
     image: &'a MetadataImage,
     node_id: NodeId,
     voters: &'a VoterFeatures,
-    updates: SortedMap<&'a str, &'a FeatureUpdateKey>,
+    updates: BTreeMap<&'a str, &'a FeatureUpdateKey>,
 }
 
 impl Proposal<'_> {

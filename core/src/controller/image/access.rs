@@ -1,6 +1,6 @@
 //! ACLs and client quotas.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use super::{BrokerImage, Change, MetadataImage};
 use crate::{
@@ -10,7 +10,6 @@ use crate::{
         records::{AclV1, ClientQuotaV1, METADATA_VERSION, RateQuotaV1, Record, RegisterBrokerV1},
     },
     ids::Uuid,
-    sorted::SortedMap,
 };
 
 /// Identifies a quota. `None` omits an entity type, and an empty name is its default entity.
@@ -87,7 +86,7 @@ impl Acl<'_> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Access {
     acls: Acls,
-    quotas: SortedMap<QuotaKey<'static>, u64>,
+    quotas: BTreeMap<QuotaKey<'static>, u64>,
 }
 
 impl Access {
@@ -151,7 +150,7 @@ impl MetadataImage {
     }
 
     /// Returns the client quotas, as [`QuotaKey::rate`] takes them.
-    pub(crate) const fn quotas(&self) -> &SortedMap<QuotaKey<'_>, u64> {
+    pub(crate) const fn quotas(&self) -> &BTreeMap<QuotaKey<'_>, u64> {
         &self.access.quotas
     }
 }

@@ -1,5 +1,7 @@
 //! Reassignments and the balancer's state in the image.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Change, MetadataImage, PartitionImage};
 use crate::{
     controller::{
@@ -7,7 +9,6 @@ use crate::{
         records::{BalancingV1, ManualAssignmentV1, Record},
     },
     ids::{NodeId, TopicIdPartition, Uuid},
-    sorted::{SortedMap, SortedSet},
 };
 
 /// Keeps a record well below the size limit.
@@ -16,7 +17,7 @@ const PARTITIONS_PER_RECORD: usize = 10_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Balancing {
     goals: BalancingV1,
-    manual: SortedMap<Uuid, SortedSet<i32>>,
+    manual: BTreeMap<Uuid, BTreeSet<i32>>,
 }
 
 impl Balancing {
@@ -97,7 +98,7 @@ impl MetadataImage {
     }
 
     pub(crate) fn manual_count(&self) -> usize {
-        self.balancing.manual.values().map(SortedSet::len).sum()
+        self.balancing.manual.values().map(BTreeSet::len).sum()
     }
 
     /// Returns the records that mark partitions as manually assigned; none below the feature level.

@@ -48,7 +48,7 @@ pub enum Change {
     /// A config of this resource changed.
     Config(ConfigResource),
     /// The ELRs of these partitions were cleared, and their partition epochs bumped.
-    ElrCleared(Vec<(Uuid, i32)>),
+    ElrCleared(Vec<TopicIdPartition>),
 }
 
 impl Change {

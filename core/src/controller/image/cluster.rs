@@ -8,7 +8,6 @@ use crate::{
         BrokerDefaultsV1, BrokerRegistrationChangeV1, EndpointV1, FeatureRangeV1, RegisterBrokerV1,
     },
     ids::{NodeId, Uuid},
-    sorted::SortedMap,
 };
 
 /// A registered broker.
@@ -87,7 +86,7 @@ impl BrokerImage {
 pub(super) struct Brokers {
     by_id: BTreeMap<NodeId, BrokerImage>,
     /// They outlast a registration, until the next incarnation publishes its own.
-    defaults: SortedMap<NodeId, OverrideMap>,
+    defaults: BTreeMap<NodeId, OverrideMap>,
 }
 
 impl Brokers {

@@ -1,11 +1,10 @@
 //! Dynamic configs in the image.
 
-use std::{fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use crate::{
     config::{OverrideMap, redacted},
     controller::records::ConfigV1,
-    sorted::SortedMap,
 };
 
 /// The type of a config resource.
@@ -90,7 +89,7 @@ pub(super) static NO_CONFIGS: OverrideMap = OverrideMap::new();
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Configs {
-    by_resource: SortedMap<ConfigResource, Arc<OverrideMap>>,
+    by_resource: BTreeMap<ConfigResource, Arc<OverrideMap>>,
 }
 
 impl fmt::Debug for Configs {

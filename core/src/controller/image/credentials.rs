@@ -1,17 +1,18 @@
 //! SCRAM credentials, by user and mechanism code.
 
+use std::collections::BTreeMap;
+
 use super::Change;
 use crate::{
     controller::records::{Record, RemoveScramCredentialV1, ScramCredentialV1},
     security::{Credential, Scram},
-    sorted::SortedMap,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Credentials(SortedMap<String, SortedMap<i8, Credential>>);
+pub(crate) struct Credentials(BTreeMap<String, BTreeMap<i8, Credential>>);
 
 impl Credentials {
-    pub(crate) const fn users(&self) -> &SortedMap<String, SortedMap<i8, Credential>> {
+    pub(crate) const fn users(&self) -> &BTreeMap<String, BTreeMap<i8, Credential>> {
         &self.0
     }
 

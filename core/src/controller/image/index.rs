@@ -1,14 +1,14 @@
 //! Indexes partitions by broker, so that fencing a broker costs time only for its own partitions.
 
-use std::ops::Bound;
-
-use super::partition::{NO_LEADER, PartitionImage};
-use crate::{
-    ids::{NodeId, TopicIdPartition},
-    sorted::{SortedMap, SortedSet},
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
 };
 
-type ByBroker = SortedMap<NodeId, SortedSet<TopicIdPartition>>;
+use super::partition::{NO_LEADER, PartitionImage};
+use crate::ids::{NodeId, TopicIdPartition};
+
+type ByBroker = BTreeMap<NodeId, BTreeSet<TopicIdPartition>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartitionIndex {
@@ -17,9 +17,9 @@ pub(super) struct PartitionIndex {
     /// Partitions by ELR member.
     eligible: ByBroker,
     /// The partitions whose leader is not the preferred replica.
-    led_elsewhere: SortedSet<TopicIdPartition>,
+    led_elsewhere: BTreeSet<TopicIdPartition>,
     /// The partitions with a reassignment in progress.
-    pub(super) reassigning: SortedSet<TopicIdPartition>,
+    pub(super) reassigning: BTreeSet<TopicIdPartition>,
 }
 
 impl PartitionIndex {
@@ -68,7 +68,7 @@ impl PartitionIndex {
     }
 
     /// Returns every partition that has an eligible leader, once.
-    pub(super) fn with_eligible(&self) -> SortedSet<TopicIdPartition> {
+    pub(super) fn with_eligible(&self) -> BTreeSet<TopicIdPartition> {
         self.eligible.values().flatten().copied().collect()
     }
 

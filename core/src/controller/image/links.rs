@@ -1,6 +1,9 @@
 //! Cluster links and their mirror topics.
 
-use std::borrow::Cow;
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use super::{Change, MetadataImage};
 use crate::{
@@ -11,23 +14,22 @@ use crate::{
     },
     ids::{Epoch, NodeId, Offset, TopicIdPartition, Uuid},
     protocol::private::linking::{LinkSpec, Phase},
-    sorted::{SortedMap, SortedSet},
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClusterLinks {
-    links: SortedMap<Uuid, LinkV1>,
+    links: BTreeMap<Uuid, LinkV1>,
     /// By link.
-    exclusions: SortedMap<Uuid, LinkExclusionsV1>,
+    exclusions: BTreeMap<Uuid, LinkExclusionsV1>,
     /// By link.
-    consents: SortedMap<Uuid, LinkConsentV1>,
+    consents: BTreeMap<Uuid, LinkConsentV1>,
     /// The ACLs that links have created, with the link's id.
-    acl_owners: SortedMap<Acl<'static>, Uuid>,
-    topics: SortedMap<Uuid, MirrorTopicV1>,
+    acl_owners: BTreeMap<Acl<'static>, Uuid>,
+    topics: BTreeMap<Uuid, MirrorTopicV1>,
     /// The topics with a [`MirrorHoldV1`].
-    held: SortedSet<Uuid>,
-    partitions: SortedMap<TopicIdPartition, MirrorPartitionV1>,
-    checkpoints: SortedMap<CheckpointKey, LinkCheckpointV1>,
+    held: BTreeSet<Uuid>,
+    partitions: BTreeMap<TopicIdPartition, MirrorPartitionV1>,
+    checkpoints: BTreeMap<CheckpointKey, LinkCheckpointV1>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,7 +138,7 @@ impl ClusterLinks {
 
     /// Returns the link that has created an ACL, and may remove it.
     pub(crate) fn acl_owner<'a>(&'a self, acl: &Acl<'a>) -> Option<Uuid> {
-        let owners: &SortedMap<Acl<'a>, Uuid> = &self.acl_owners;
+        let owners: &BTreeMap<Acl<'a>, Uuid> = &self.acl_owners;
         owners.get(acl).copied()
     }
 

@@ -48,7 +48,6 @@ use super::records::{
 use crate::{
     config::{Layers, OverrideMap, StaticConfig, broker_keys},
     ids::{NodeId, TopicIdPartition, TopicName, Uuid},
-    sorted::SortedMap,
 };
 
 /// The state that the metadata log describes.
@@ -66,7 +65,7 @@ pub struct MetadataImage {
     configs: Configs,
     pub(crate) credentials: credentials::Credentials,
     access: access::Access,
-    group_configs: SortedMap<String, OverrideMap>,
+    group_configs: BTreeMap<String, OverrideMap>,
     next_producer_id: i64,
 }
 
@@ -149,8 +148,7 @@ impl MetadataImage {
             }
             Record::ClearElr(record) => {
                 let cleared = self.topics.clear_elr(record.topic_name.as_deref());
-                let keys = cleared.into_iter().map(Into::into).collect();
-                Ok(Change::ElrCleared(keys))
+                Ok(Change::ElrCleared(cleared))
             }
         }
     }

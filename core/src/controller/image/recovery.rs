@@ -1,10 +1,11 @@
 //! The elections after which a partition's leader may lack committed records.
 
+use std::collections::BTreeMap;
+
 use super::{Change, MetadataImage, PartitionImage};
 use crate::{
     controller::records::{LeaderRecoveryV1, PartitionChangeV1, Record},
     ids::{Epoch, NodeId, TopicIdPartition, Uuid},
-    sorted::SortedMap,
 };
 
 /// A forced quorum adds this to leader and partition epochs: more changes than a replica of the metadata log can miss.
@@ -21,7 +22,7 @@ pub(crate) const PRODUCER_ID_SKIP: i64 = 1 << 32;
 /// Replaying an election derives its entry, so only snapshots need the record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Recoveries {
-    by_topic: SortedMap<Uuid, SortedMap<i32, LeaderRecoveryV1>>,
+    by_topic: BTreeMap<Uuid, BTreeMap<i32, LeaderRecoveryV1>>,
 }
 
 impl Recoveries {
@@ -66,7 +67,7 @@ impl Recoveries {
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
-        let all = self.by_topic.values().flat_map(SortedMap::values);
+        let all = self.by_topic.values().flat_map(BTreeMap::values);
         all.copied().map(Record::from)
     }
 }

@@ -1,6 +1,9 @@
 //! The committed remote segments of each tiered partition.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use super::{Change, Manifest, MetadataImage};
 use crate::{
@@ -9,7 +12,6 @@ use crate::{
         records::{Record, RemoteTombstoneV1, StoreClaimV1},
     },
     ids::{TopicIdPartition, Uuid},
-    sorted::SortedMap,
 };
 
 const TOMBSTONES_MAX: usize = 10_000;
@@ -26,7 +28,7 @@ pub(crate) fn remote_segments_max(image: &MetadataImage) -> usize {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RemoteLogs {
-    manifests: SortedMap<TopicIdPartition, Arc<Manifest>>,
+    manifests: BTreeMap<TopicIdPartition, Arc<Manifest>>,
     segments: usize,
     /// An unknown topic may be newer than this image, so only a tombstone lets its objects be deleted.
     tombstones: VecDeque<Uuid>,

@@ -1,12 +1,15 @@
 //! Topics and partitions in the image, with the look-ups that keep a request's cost independent of their number.
 
-use std::{ops::Bound, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    sync::Arc,
+};
 
 use super::{index::PartitionIndex, partition::PartitionImage};
 use crate::{
     controller::records::{PartitionChangeV1, PartitionV1},
     ids::{TopicIdPartition, TopicName, Uuid},
-    sorted::{SortedMap, SortedSet},
 };
 
 /// A topic; cheap to share, copied only when it changes while shared.
@@ -53,12 +56,12 @@ impl TopicImage {
 }
 
 /// Topic names by a normalized form.
-type Aliases = SortedMap<String, SortedSet<TopicName>>;
+type Aliases = BTreeMap<String, BTreeSet<TopicName>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Topics {
-    by_id: SortedMap<Uuid, Arc<TopicImage>>,
-    by_name: SortedMap<TopicName, Uuid>,
+    by_id: BTreeMap<Uuid, Arc<TopicImage>>,
+    by_name: BTreeMap<TopicName, Uuid>,
     /// Names with a dot or an underscore, by their normalized metric name.
     by_metric_name: Aliases,
     /// Names with an upper-case letter, by their lower-case form.

@@ -1,6 +1,6 @@
 //! The active controller's state: the speculative image, uncommitted batches and parked replies.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::{handovers::PendingElection, work::WorkQueue};
 use crate::{
@@ -19,7 +19,6 @@ use crate::{
         ResponseBody,
         private::{BrokerReport, Release},
     },
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -33,8 +32,8 @@ pub(super) struct ActiveState {
     pub(super) log_end: Offset,
     pub(super) sessions: Sessions,
     /// The last report of each registered broker that this controller has heard from.
-    pub(super) reports: SortedMap<NodeId, BrokerReport>,
-    pub(super) releases: SortedMap<NodeId, Release>,
+    pub(super) reports: BTreeMap<NodeId, BrokerReport>,
+    pub(super) releases: BTreeMap<NodeId, Release>,
     pub(super) work: WorkQueue,
     pub(super) balancer: Balancer,
     /// In the order of their deadlines.
@@ -64,8 +63,8 @@ impl ActiveState {
             balancer: Balancer::new(&speculative),
             sessions: Sessions::begin(&speculative, sessions_expire),
             speculative,
-            reports: SortedMap::new(),
-            releases: SortedMap::new(),
+            reports: BTreeMap::new(),
+            releases: BTreeMap::new(),
             elections: Vec::new(),
             log_reports: LogReports::default(),
             begins_at: log_end,

@@ -3,6 +3,8 @@
 //! They are monotonic times of the active controller, so no wall clock can extend them. A new controller knows none: it cancels
 //! every promotion, and gives a lease to the first command that asks. That command's writes check their offsets anyway.
 
+use std::collections::BTreeMap;
+
 use crate::{
     controller::{
         decide::{ApiError, links::invalid},
@@ -10,17 +12,16 @@ use crate::{
     },
     ids::Uuid,
     protocol::private::linking::CheckpointUpdate,
-    sorted::SortedMap,
     time::Instant,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct LinkLeases {
-    promotions: SortedMap<Promotion, Instant>,
+    promotions: BTreeMap<Promotion, Instant>,
     /// When to cancel the promotions of earlier controllers.
     sweep_at: Option<Instant>,
     /// By link.
-    copies: SortedMap<Uuid, Lease>,
+    copies: BTreeMap<Uuid, Lease>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -232,7 +232,7 @@ impl Controller {
             return 0;
         };
         if slice.after.is_some() {
-            let after = slice.after.map(Into::into);
+            let after = slice.after;
             leading.work.queue.push_front(Work::Sweep { sweep, after });
         } else if let Sweep::Unfit(broker) = sweep {
             let image = &leading.speculative;

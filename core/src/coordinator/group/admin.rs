@@ -1,5 +1,7 @@
 //! ListGroups, DescribeGroups, ConsumerGroupDescribe, ShareGroupDescribe and DeleteGroups.
 
+use std::collections::BTreeSet;
+
 use super::{
     Effects, GroupShard,
     classic::ClassicGroup,
@@ -26,7 +28,6 @@ use crate::{
         },
         private::{Carrier, linking::GroupsOfLink},
     },
-    sorted::SortedSet,
 };
 
 /// READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS: without ACLs, all are allowed.
@@ -77,7 +78,7 @@ pub(super) fn list(
 
 /// Matches any of `names` without regard to case, or everything if there are none.
 fn filter(names: &[KafkaString]) -> impl Fn(&str) -> bool {
-    let names: SortedSet<String> = names
+    let names: BTreeSet<String> = names
         .iter()
         .map(|name| name.as_str().trim().to_ascii_lowercase())
         .collect();
@@ -227,7 +228,7 @@ pub(super) fn delete(
     request: &DeleteGroupsRequestData,
 ) -> DeleteGroupsResponseData {
     let room = shard.pending.check_room();
-    let mut seen = SortedSet::new();
+    let mut seen = BTreeSet::new();
     let distinct = request
         .groups_names
         .iter()

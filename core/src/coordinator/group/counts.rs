@@ -1,15 +1,13 @@
 //! A multiset that counts the members which refer to each key.
 
-use std::borrow::Borrow;
-
-use crate::sorted::SortedMap;
+use std::{borrow::Borrow, collections::BTreeMap};
 
 #[derive(Debug)]
-pub(super) struct Counts<K>(SortedMap<K, usize>);
+pub(super) struct Counts<K>(BTreeMap<K, usize>);
 
 impl<K> Default for Counts<K> {
     fn default() -> Self {
-        Self(SortedMap::new())
+        Self(BTreeMap::new())
     }
 }
 

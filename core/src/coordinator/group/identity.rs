@@ -1,13 +1,12 @@
 //! How a request names a member.
 
+use std::collections::BTreeMap;
+
 use super::{
     Id,
     responses::{Rejection, truncated},
 };
-use crate::{
-    protocol::{ErrorCode, KafkaString},
-    sorted::SortedMap,
-};
+use crate::protocol::{ErrorCode, KafkaString};
 
 /// Shortens a client or instance id so that it fits a protocol string with a UUID appended.
 pub(super) fn bounded(name: &str) -> &str {
@@ -35,8 +34,8 @@ impl<'request> Identity<'request> {
     /// Returns the member's id, unless it is unknown or another member has taken its instance id.
     pub(super) fn find<M>(
         self,
-        members: &SortedMap<Id, M>,
-        instances: &SortedMap<Id, Id>,
+        members: &BTreeMap<Id, M>,
+        instances: &BTreeMap<Id, Id>,
     ) -> Result<Id, Rejection> {
         if let Some(instance) = self.instance {
             let Some(owner) = instances.get(instance) else {
@@ -60,8 +59,8 @@ impl<'request> Identity<'request> {
     /// As [`Identity::find`], but an administrator may name a static member by instance id alone.
     pub(super) fn find_leaving<M>(
         self,
-        members: &SortedMap<Id, M>,
-        instances: &SortedMap<Id, Id>,
+        members: &BTreeMap<Id, M>,
+        instances: &BTreeMap<Id, Id>,
     ) -> Result<Id, ErrorCode> {
         match self.instance.and_then(|instance| instances.get(instance)) {
             Some(id) if self.member.is_empty() => Ok(id.clone()),

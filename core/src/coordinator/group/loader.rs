@@ -3,6 +3,8 @@
 //! Replay only keeps the last value of each key, and groups are built once it ends. The result
 //! therefore cannot depend on which superseded records and tombstones compaction has removed.
 
+use std::collections::BTreeMap;
+
 use super::{
     Group, Id,
     classic::ClassicGroup,
@@ -17,11 +19,10 @@ use crate::{
     batch::Marker,
     coordinator::shard::CorruptRecord,
     planted::{Planted, PlantedSet},
-    sorted::SortedMap,
 };
 
 #[derive(Debug, Default)]
-pub(super) struct Loader(SortedMap<Id, StoredGroup>);
+pub(super) struct Loader(BTreeMap<Id, StoredGroup>);
 
 #[derive(Debug, Default)]
 pub(super) struct StoredGroup {
@@ -103,7 +104,7 @@ impl Loader {
         }
     }
 
-    pub(super) fn into_groups(self) -> SortedMap<Id, StoredGroup> {
+    pub(super) fn into_groups(self) -> BTreeMap<Id, StoredGroup> {
         self.0
     }
 }
@@ -137,7 +138,7 @@ fn decode<V: Value>(value: Option<&[u8]>) -> Result<Option<V>, CorruptRecord> {
     value.map(V::decode).transpose()
 }
 
-fn put<V>(map: &mut SortedMap<Id, V>, key: &str, value: Option<V>) {
+fn put<V>(map: &mut BTreeMap<Id, V>, key: &str, value: Option<V>) {
     match value {
         Some(value) => map.insert(key.into(), value),
         None => map.remove(key),

@@ -1,6 +1,6 @@
 //! Routes membership requests to the group's protocol, and converts a group between protocols.
 
-use std::mem;
+use std::{collections::BTreeSet, mem};
 
 use super::{
     ENTRY_BYTES, Id,
@@ -23,7 +23,6 @@ use crate::{
             leave_group_response::MemberResponse,
         },
     },
-    sorted::SortedSet,
 };
 
 #[derive(Debug, Default)]
@@ -47,7 +46,7 @@ impl Membership {
     }
 
     /// Returns the topics that members subscribe to, or `None` if that is unknown.
-    pub(super) fn subscribed_topics(&self) -> Option<SortedSet<Id>> {
+    pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<Id>> {
         match self {
             Self::Absent | Self::Share(_) => None,
             Self::Classic(group) => group.subscribed_topics(),

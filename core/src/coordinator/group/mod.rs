@@ -30,7 +30,7 @@ mod sweeps;
 mod tests;
 mod timers;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng};
 
@@ -61,7 +61,6 @@ use crate::{
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
     replay_check::StoredState,
     replication::Partition,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -104,7 +103,7 @@ pub(crate) struct GroupShard {
     settings: Settings,
     loader: Loader,
     transactions: OpenTransactions,
-    groups: SortedMap<Id, Group>,
+    groups: BTreeMap<Id, Group>,
     by_topic: TopicIndex,
     /// The sum of [`Group::bytes`].
     bytes: usize,
@@ -356,7 +355,7 @@ impl Shard for GroupShard {
             settings: Settings::read(layers),
             loader: Loader::default(),
             transactions: OpenTransactions::new(),
-            groups: SortedMap::new(),
+            groups: BTreeMap::new(),
             by_topic: TopicIndex::default(),
             bytes: 0,
             timers: Timers::default(),

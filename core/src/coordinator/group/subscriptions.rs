@@ -1,7 +1,8 @@
 //! Indexes a group's members by subscription. Most share one, so an assignment need not pair each member with each topic.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Id;
-use crate::sorted::{SortedMap, SortedSet, StableSort};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Subscription {
@@ -11,7 +12,7 @@ struct Subscription {
 }
 
 impl Subscription {
-    fn new(topics: &SortedSet<Id>, regex: &str) -> Self {
+    fn new(topics: &BTreeSet<Id>, regex: &str) -> Self {
         Self {
             regex: regex.into(),
             topics: topics.iter().cloned().collect(),
@@ -21,7 +22,7 @@ impl Subscription {
 
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
-    members: SortedMap<Subscription, SortedSet<Id>>,
+    members: BTreeMap<Subscription, BTreeSet<Id>>,
 }
 
 /// Topics with the same subscribers.
@@ -34,12 +35,12 @@ pub(super) struct SharedTopics {
 }
 
 impl Subscriptions {
-    pub(super) fn add(&mut self, member: &Id, topics: &SortedSet<Id>, regex: &str) {
+    pub(super) fn add(&mut self, member: &Id, topics: &BTreeSet<Id>, regex: &str) {
         let members = self.members.entry(Subscription::new(topics, regex));
         members.or_default().insert(member.clone());
     }
 
-    pub(super) fn remove(&mut self, member: &str, topics: &SortedSet<Id>, regex: &str) {
+    pub(super) fn remove(&mut self, member: &str, topics: &BTreeSet<Id>, regex: &str) {
         let subscription = Subscription::new(topics, regex);
         let members = self.members.get_mut(&subscription);
         let members = members.expect("the member was added");
@@ -53,13 +54,13 @@ impl Subscriptions {
     pub(super) fn shared_topics<'group>(
         &'group self,
         members: impl Iterator<Item = &'group Id>,
-        matches: impl Fn(&str) -> Option<&'group SortedSet<Id>>,
+        matches: impl Fn(&str) -> Option<&'group BTreeSet<Id>>,
     ) -> Vec<SharedTopics> {
-        let positions: SortedMap<&Id, usize> = members.zip(0..).collect();
-        let subscribers: Vec<&SortedSet<Id>> = self.members.values().collect();
+        let positions: BTreeMap<&Id, usize> = members.zip(0..).collect();
+        let subscribers: Vec<&BTreeSet<Id>> = self.members.values().collect();
 
         // Subscriptions stand in for their members, by their indexes.
-        let mut by_topic: SortedMap<&Id, Vec<usize>> = SortedMap::new();
+        let mut by_topic: BTreeMap<&Id, Vec<usize>> = BTreeMap::new();
         for (index, subscription) in self.members.keys().enumerate() {
             let matched = matches(&subscription.regex).into_iter().flatten();
             for name in subscription.topics.iter().chain(matched) {
@@ -69,7 +70,7 @@ impl Subscriptions {
                 }
             }
         }
-        let mut shared: SortedMap<Vec<usize>, Vec<Id>> = SortedMap::new();
+        let mut shared: BTreeMap<Vec<usize>, Vec<Id>> = BTreeMap::new();
         for (name, indexes) in by_topic {
             shared.entry(indexes).or_default().push(name.clone());
         }
@@ -77,7 +78,7 @@ impl Subscriptions {
         let shared = shared.into_iter().map(|(indexes, names)| {
             let members = indexes.into_iter().flat_map(|index| subscribers[index]);
             let mut subscribers: Vec<usize> = members.map(|id| positions[&id]).collect();
-            subscribers.stable_sort();
+            subscribers.sort();
             SharedTopics { subscribers, names }
         });
         shared.collect()

@@ -1,10 +1,9 @@
 //! The timers of a shard. Every operation is logarithmic, and a cancelled timer leaves nothing behind.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Id;
-use crate::{
-    sorted::{SortedMap, SortedSet},
-    time::Instant,
-};
+use crate::time::Instant;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
@@ -22,8 +21,8 @@ type Key = (Id, Timer);
 
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    by_key: SortedMap<Key, Instant>,
-    by_time: SortedSet<(Instant, Key)>,
+    by_key: BTreeMap<Key, Instant>,
+    by_time: BTreeSet<(Instant, Key)>,
 }
 
 impl Timers {

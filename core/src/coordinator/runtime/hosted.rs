@@ -1,5 +1,7 @@
 //! The life of one shard within one leader epoch: load, serve, and reload after a failure.
 
+use std::collections::BTreeMap;
+
 use rand_chacha::rand_core::Rng;
 
 use super::{
@@ -17,7 +19,6 @@ use crate::{
     replay_check::{Files, StoredState},
     replica_manager::{Env, ReplicaManager},
     replication::{Acks, AppendFailure, Partition, SlotId},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -55,7 +56,7 @@ pub(super) struct Hosted<S: Shard> {
     load: u64,
     state: State<S>,
     /// Requests that the shard has not seen, in arrival order.
-    queue: SortedMap<ReplyToken, Request>,
+    queue: BTreeMap<ReplyToken, Request>,
     wait_until: Instant,
     effects: Effects<S::Task>,
     append_failure: Option<AppendFailure>,
@@ -74,7 +75,7 @@ impl<S: Shard> Hosted<S> {
             epoch: partition.assignment().epoch,
             load: 0,
             state: State::Opening,
-            queue: SortedMap::new(),
+            queue: BTreeMap::new(),
             wait_until: now.plus_millis(LOAD_WAIT_MS),
             effects: Effects::default(),
             append_failure: None,

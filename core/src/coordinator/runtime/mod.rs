@@ -7,7 +7,11 @@ mod hosted;
 mod loader;
 mod writer;
 
-use std::{collections::VecDeque, net::IpAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::IpAddr,
+    sync::Arc,
+};
 
 use self::{
     hosted::{Hosted, OtherShards},
@@ -29,7 +33,6 @@ use crate::{
     replay_check::{Comparison, Files},
     replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::{Partition, PartitionState, SlotId},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -87,8 +90,8 @@ struct Resources<Task> {
 #[derive(Debug)]
 pub(super) struct Runtime<S: Shard> {
     resources: Resources<S::Task>,
-    shards: SortedMap<i32, Box<Hosted<S>>>,
-    dirty: SortedSet<i32>,
+    shards: BTreeMap<i32, Box<Hosted<S>>>,
+    dirty: BTreeSet<i32>,
     /// The earliest deadline of any shard, cached because the host polls it after every input.
     deadline: Option<Instant>,
     is_stopped: bool,
@@ -105,8 +108,8 @@ impl<S: Shard> Runtime<S> {
                 replies: VecDeque::new(),
                 tasks: VecDeque::new(),
             },
-            shards: SortedMap::new(),
-            dirty: SortedSet::new(),
+            shards: BTreeMap::new(),
+            dirty: BTreeSet::new(),
             deadline: None,
             is_stopped: false,
         }

@@ -1,6 +1,6 @@
 //! Appends a shard's records, and holds its responses until the state that they reveal is committed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::{Replica, Reply};
 use crate::{
@@ -10,7 +10,6 @@ use crate::{
     planted::Planted,
     protocol::{ErrorCode, ResponseBody},
     replication::{AckToken, Acks, Partition},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -36,7 +35,7 @@ pub(super) struct Writer<Task> {
     uncommitted: VecDeque<(Offset, usize)>,
     uncommitted_bytes: usize,
     /// Requests that the shard has seen, with their response once there is one.
-    started: SortedMap<ReplyToken, Option<ResponseBody>>,
+    started: BTreeMap<ReplyToken, Option<ResponseBody>>,
     /// Ordered by offset and by deadline.
     held: VecDeque<Held>,
     /// Each waits for the high watermark to reach its offset, without a timeout.
@@ -49,7 +48,7 @@ impl<Task> Writer<Task> {
             end,
             uncommitted: VecDeque::new(),
             uncommitted_bytes: 0,
-            started: SortedMap::new(),
+            started: BTreeMap::new(),
             held: VecDeque::new(),
             tasks: VecDeque::new(),
         }

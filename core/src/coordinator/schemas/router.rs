@@ -1,6 +1,6 @@
 //! Takes this broker's registry commands to the leader of `_schemas`, and retries them through a failover.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
     controller::image::{MetadataImage, NO_LEADER},
@@ -9,7 +9,6 @@ use crate::{
     protocol::{RequestBody, ResponseBody, private::Hop},
     registry::{Code, Command, Outcome, Reply, TOPIC, carry, to_response},
     request::Call,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -39,7 +38,7 @@ struct Pending {
 #[derive(Debug, Default)]
 pub(crate) struct Router {
     /// By attempt, so that the response to an abandoned one is ignored.
-    pending: SortedMap<u64, Pending>,
+    pending: BTreeMap<u64, Pending>,
     last_attempt: u64,
     outcomes: VecDeque<(u64, Outcome)>,
     responses: VecDeque<(Call, ResponseBody)>,

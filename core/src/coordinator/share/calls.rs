@@ -2,7 +2,7 @@
 //!
 //! Each other broker has one request in flight. Requests to this broker need no connection, and never queue.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::wire::{self, Outcome};
 use crate::{
@@ -19,7 +19,6 @@ use crate::{
         messages::{ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic},
     },
     share::{Progress, ShareKey, StateOp, StateResult},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -44,10 +43,10 @@ struct Item<T> {
 #[derive(Debug)]
 pub(super) struct StateCalls<T> {
     /// By the time of their next attempt, and a unique number.
-    due: SortedMap<(Instant, u64), Item<T>>,
-    queues: SortedMap<NodeId, VecDeque<Item<T>>>,
-    busy: SortedSet<NodeId>,
-    in_flight: SortedMap<u64, (NodeId, SortedMap<TopicIdPartition, Item<T>>)>,
+    due: BTreeMap<(Instant, u64), Item<T>>,
+    queues: BTreeMap<NodeId, VecDeque<Item<T>>>,
+    busy: BTreeSet<NodeId>,
+    in_flight: BTreeMap<u64, (NodeId, BTreeMap<TopicIdPartition, Item<T>>)>,
     outcomes: VecDeque<(T, TopicIdPartition, Outcome)>,
     last_number: u64,
 }
@@ -55,10 +54,10 @@ pub(super) struct StateCalls<T> {
 impl<T> StateCalls<T> {
     pub(super) const fn new() -> Self {
         Self {
-            due: SortedMap::new(),
-            queues: SortedMap::new(),
-            busy: SortedSet::new(),
-            in_flight: SortedMap::new(),
+            due: BTreeMap::new(),
+            queues: BTreeMap::new(),
+            busy: BTreeSet::new(),
+            in_flight: BTreeMap::new(),
             outcomes: VecDeque::new(),
             last_number: 0,
         }
@@ -154,7 +153,7 @@ impl<T> StateCalls<T> {
             .iter_mut()
             .find(|(node, _)| !self.busy.contains(node))?;
         let (api, group) = (wire::api_of(&queue[0].op), queue[0].key.group.clone());
-        let (mut items, mut batches) = (SortedMap::new(), 0);
+        let (mut items, mut batches) = (BTreeMap::new(), 0);
         let mut at = 0;
         while let Some(item) = queue.get(at).filter(|_| {
             !Capacity::ShareCallPartitions.is_full(planted, at.max(items.len()))
@@ -210,10 +209,10 @@ impl<T> StateCalls<T> {
     ) {
         let (node, items) = self.in_flight.remove(&id).expect("one response per call");
         self.busy.remove(&node);
-        let mut outcomes: SortedMap<TopicIdPartition, Outcome> = match &response {
+        let mut outcomes: BTreeMap<TopicIdPartition, Outcome> = match &response {
             Some(ResponseBody::ListOffsets(response)) => listed_ends(image, response).collect(),
             Some(response) => wire::outcomes(response).into_iter().collect(),
-            None => SortedMap::new(),
+            None => BTreeMap::new(),
         };
         // After a lost connection, the operations in the queue may belong to another broker by now.
         let queued = response

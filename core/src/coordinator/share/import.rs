@@ -1,5 +1,7 @@
 //! Folds the snapshots and updates in a partition of Kafka's `__share_group_state` into snapshots, for an import.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::{
@@ -12,14 +14,13 @@ use crate::{
         shard::CorruptRecord,
     },
     share::{Progress, ShareKey, StateBatch},
-    sorted::SortedMap,
 };
 
 const UPDATE: i16 = 1;
 
 /// The state epoch and the progress of each share partition.
 #[derive(Debug, Default)]
-pub(crate) struct KafkaShareState(SortedMap<ShareKey, (i32, Progress)>);
+pub(crate) struct KafkaShareState(BTreeMap<ShareKey, (i32, Progress)>);
 
 impl KafkaShareState {
     pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Decoded<()> {

@@ -17,7 +17,7 @@ mod shard;
 mod tests;
 mod wire;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 pub(crate) use self::import::KafkaShareState;
 pub(super) use self::records::inspect;
@@ -41,7 +41,6 @@ use crate::{
     protocol::{ResponseBody, private::JobPosition},
     replica_manager::{Env, Origin, ReplicaManager},
     share::{ShareKey, StateOp, UNSET},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -72,14 +71,14 @@ struct Running {
     shard: ShardId,
     job: StateJob,
     missing: usize,
-    outcomes: SortedMap<TopicIdPartition, StateOutcome>,
+    outcomes: BTreeMap<TopicIdPartition, StateOutcome>,
 }
 
 #[derive(Debug)]
 pub(crate) struct ShareCoordinator {
     pub(crate) shards: Coordinator<StateShard>,
     calls: StateCalls<Sender>,
-    jobs: SortedMap<u64, Running>,
+    jobs: BTreeMap<u64, Running>,
     last_job: u64,
     /// The outcomes for partition leaders.
     outcomes: Vec<(u64, StateOutcome)>,
@@ -104,7 +103,7 @@ impl ShareCoordinator {
         Self {
             shards: Coordinator::with_config(config),
             calls: StateCalls::new(),
-            jobs: SortedMap::new(),
+            jobs: BTreeMap::new(),
             last_job: 0,
             outcomes: Vec::new(),
         }
@@ -157,7 +156,7 @@ impl ShareCoordinator {
                     shard,
                     job,
                     missing,
-                    outcomes: SortedMap::new(),
+                    outcomes: BTreeMap::new(),
                 },
             );
         }

@@ -1,6 +1,9 @@
 //! The share partitions of one `__share_group_state` partition.
 
-use std::borrow::Cow;
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use super::{
     epochs::EpochTail,
@@ -23,7 +26,6 @@ use crate::{
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody, private::JobPosition},
     replay_check::StoredState,
     share::{Progress, ShareKey, StateOp, StateResult, UNSET},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -40,10 +42,10 @@ const REQUEST_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug)]
 pub(crate) struct StateShard {
-    snapshots: SortedMap<ShareKey, Snapshot>,
-    by_topic: SortedMap<Uuid, SortedSet<ShareKey>>,
+    snapshots: BTreeMap<ShareKey, Snapshot>,
+    by_topic: BTreeMap<Uuid, BTreeSet<ShareKey>>,
     /// Topics whose state is yet to be removed. Requests for them fail already.
-    deleted_topics: SortedSet<Uuid>,
+    deleted_topics: BTreeSet<Uuid>,
     /// The estimated memory of the snapshots.
     bytes: usize,
     /// No state is created once this broker's shards have this much.
@@ -175,7 +177,7 @@ impl StateShard {
     fn remove_deleted_topics(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
         let mut budget = context.share_of(Capacity::GroupWork, self.planted);
         while let Some(topic) = self.deleted_topics.first() {
-            let key = self.by_topic.get(topic).and_then(SortedSet::first);
+            let key = self.by_topic.get(topic).and_then(BTreeSet::first);
             match key.cloned() {
                 None => drop(self.deleted_topics.pop_first()),
                 Some(_) if budget == 0 => return Capacity::GroupWork.mark_full(self.planted),
@@ -342,9 +344,9 @@ impl Shard for StateShard {
 
     fn new(layers: Layers<'_>, _seed: [u8; 32], planted: PlantedSet) -> Self {
         Self {
-            snapshots: SortedMap::new(),
-            by_topic: SortedMap::new(),
-            deleted_topics: SortedSet::new(),
+            snapshots: BTreeMap::new(),
+            by_topic: BTreeMap::new(),
+            deleted_topics: BTreeSet::new(),
             bytes: 0,
             max_bytes: state_limit(&layers, broker_keys::SEEDLOG_GROUP_STATE_MAX_BYTES),
             planted,

@@ -1,6 +1,6 @@
 //! Converts between the five APIs of the share coordinator and lists of [`StateOp`].
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     ids::{Epoch, TopicIdPartition, Uuid},
@@ -19,7 +19,6 @@ use crate::{
         private::{Carrier, LeaderEpochs},
     },
     share::{Progress, StateBatch, StateOp, StateResult},
-    sorted::{SortedMap, StableSort},
 };
 
 pub(crate) type Outcome = Result<StateResult, ErrorCode>;
@@ -370,7 +369,7 @@ pub(super) fn split(
         ($($api:ident),*) => {
             match request {
                 $(RequestBody::$api(request) => {
-                    let mut parts = SortedMap::new();
+                    let mut parts = BTreeMap::new();
                     for mut topic in std::mem::take(&mut request.topics) {
                         for partition in std::mem::take(&mut topic.partitions) {
                             let shard = shard_of(request.group_id.as_str(), TopicIdPartition::new(topic.topic_id.into(), partition.partition));
@@ -399,6 +398,6 @@ pub(super) fn split(
 /// Adds one shard's response to those of the others.
 pub(super) fn merge(whole: &mut ResponseBody, part: &ResponseBody) {
     let mut all = [outcomes(whole), outcomes(part)].concat();
-    all.stable_sort_by_key(|(partition, _)| *partition);
+    all.sort_by_key(|(partition, _)| *partition);
     *whole = response(whole.api(), &all);
 }

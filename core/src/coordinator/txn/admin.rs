@@ -1,5 +1,7 @@
 //! DescribeTransactions and ListTransactions.
 
+use std::collections::BTreeSet;
+
 use super::{
     by_topic,
     state::{State, Transaction},
@@ -16,7 +18,6 @@ use crate::{
             list_transactions_response::TransactionState as Listed,
         },
     },
-    sorted::SortedSet,
 };
 
 /// Partitions that a shard describes in one response. A request may repeat an id any number of times.
@@ -61,7 +62,7 @@ pub(super) fn empty_list(
     request: &ListTransactionsRequestData,
     error: ErrorCode,
 ) -> ListTransactionsResponseData {
-    let mut seen: SortedSet<&str> = State::NAMES.into();
+    let mut seen: BTreeSet<&str> = State::NAMES.into();
     let unknown = request
         .state_filters
         .iter()
@@ -77,12 +78,12 @@ pub(super) fn list<'shard>(
     now_ms: i64,
     all: impl Iterator<Item = (&'shard str, &'shard Transaction)>,
 ) -> ResponseBody {
-    let states: SortedSet<&str> = request
+    let states: BTreeSet<&str> = request
         .state_filters
         .iter()
         .map(|name| name.as_str())
         .collect();
-    let producers: SortedSet<i64> = request.producer_id_filters.iter().copied().collect();
+    let producers: BTreeSet<i64> = request.producer_id_filters.iter().copied().collect();
     let listed = all
         .filter(|(_, txn)| states.is_empty() || states.contains(txn.state.name()))
         .filter(|(_, txn)| producers.is_empty() || producers.contains(&txn.producer_id))

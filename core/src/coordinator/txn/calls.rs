@@ -2,7 +2,7 @@
 //!
 //! Each other broker has one request of each kind in flight. Requests to this broker need no connection, and never queue.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{
     capacity::Capacity,
@@ -17,13 +17,12 @@ use crate::{
             write_txn_markers_request::WritableTxnMarker,
         },
     },
-    sorted::{SortedMap, SortedSet},
 };
 
 const TOPIC_BYTES_MAX: usize = 256;
 
 /// The result for each partition. A partition is missing if there was no response.
-pub(crate) type PartitionErrors = SortedMap<TopicPartition, ErrorCode>;
+pub(crate) type PartitionErrors = BTreeMap<TopicPartition, ErrorCode>;
 
 #[derive(Debug)]
 pub(super) enum Item {
@@ -51,9 +50,9 @@ type Route = (NodeId, ApiKey);
 
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    queues: SortedMap<Route, VecDeque<(u64, Item)>>,
-    busy: SortedSet<Route>,
-    in_flight: SortedMap<u64, (Route, SortedMap<Key, u64>)>,
+    queues: BTreeMap<Route, VecDeque<(u64, Item)>>,
+    busy: BTreeSet<Route>,
+    in_flight: BTreeMap<u64, (Route, BTreeMap<Key, u64>)>,
     last_id: u64,
 }
 
@@ -80,7 +79,7 @@ impl Calls {
 
         // A response names its items only by their keys, so a call has each key once.
         let (mut tickets, mut transactions, mut markers) =
-            (SortedMap::new(), Vec::new(), Vec::new());
+            (BTreeMap::new(), Vec::new(), Vec::new());
         let mut room = if node == local {
             1
         } else {
@@ -195,7 +194,7 @@ impl Item {
     }
 }
 
-fn partition_errors(response: &ResponseBody) -> SortedMap<Key, PartitionErrors> {
+fn partition_errors(response: &ResponseBody) -> BTreeMap<Key, PartitionErrors> {
     let entry = |topic: &str, partition: i32, code: i16| {
         let topic = TopicName::new(topic);
         (
@@ -203,7 +202,7 @@ fn partition_errors(response: &ResponseBody) -> SortedMap<Key, PartitionErrors> 
             ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError),
         )
     };
-    let mut all: SortedMap<Key, PartitionErrors> = SortedMap::new();
+    let mut all: BTreeMap<Key, PartitionErrors> = BTreeMap::new();
     if let ResponseBody::AddPartitionsToTxn(response) = response {
         for result in &response.results_by_transaction {
             let errors = all

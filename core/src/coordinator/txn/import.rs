@@ -1,12 +1,14 @@
 //! Reads the transactions of one transactional id from Kafka's `__transaction_state`, for an import.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::{
     records::{decode_key, decode_value, encode_key, encode_value},
     state::{State, Transaction},
 };
-use crate::{ids::TopicPartition, sorted::SortedSet};
+use crate::ids::TopicPartition;
 
 /// One record of the log.
 #[derive(Debug)]
@@ -45,7 +47,7 @@ pub(crate) struct LoggedTransaction {
     /// In version 2 of the protocol, no other transaction has its epoch.
     pub(crate) is_v2: bool,
     /// `None` if compaction has left only its last record.
-    pub(crate) partitions: Option<SortedSet<TopicPartition>>,
+    pub(crate) partitions: Option<BTreeSet<TopicPartition>>,
     /// `None` while it is ongoing.
     pub(crate) is_commit: Option<bool>,
     pub(crate) started_ms: i64,

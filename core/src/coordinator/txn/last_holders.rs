@@ -3,13 +3,15 @@
 //! Once an id has expired, its live producer and a fenced one send the same kind of InitProducerId. Only a producer that this
 //! table confirms may resume, so losing an entry (to the limit, or with the shard) never undoes a fence.
 
+use std::collections::BTreeMap;
+
 use sha2::{Digest, Sha256};
 
 use super::{
     requests::UNSET_PRODUCER,
     state::{Producer, Transaction},
 };
-use crate::{coordinator::TRANSACTION_STATE_LIMIT, event::Event, sorted::SortedMap};
+use crate::{coordinator::TRANSACTION_STATE_LIMIT, event::Event};
 
 /// The estimated memory of an entry.
 const HOLDER_BYTES: usize = 160;
@@ -28,9 +30,9 @@ struct Holder {
 
 #[derive(Debug, Default)]
 pub(super) struct LastHolders {
-    holders: SortedMap<Key, Holder>,
+    holders: BTreeMap<Key, Holder>,
     /// Oldest first.
-    order: SortedMap<u64, Key>,
+    order: BTreeMap<u64, Key>,
 }
 
 impl LastHolders {

@@ -23,7 +23,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub(super) use self::records::inspect;
 pub(crate) use self::{
@@ -54,7 +54,6 @@ use crate::{
     },
     replica_manager::{Env, Origin, ReplicaManager},
     request::Call,
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -68,7 +67,7 @@ pub(crate) struct Verification {
     pub(crate) ticket: u64,
     /// Without its topics.
     pub(crate) transaction: AddPartitionsToTxnTransaction,
-    pub(crate) partitions: SortedSet<TopicPartition>,
+    pub(crate) partitions: BTreeSet<TopicPartition>,
 }
 
 #[derive(Debug)]
@@ -77,11 +76,11 @@ pub(crate) struct TransactionCoordinator {
     sender: MarkerSender,
     calls: Calls,
     /// The ids that wait for a producer id.
-    allocations: SortedMap<u64, Owner>,
+    allocations: BTreeMap<u64, Owner>,
     last_ticket: u64,
     verified: VecDeque<(u64, PartitionErrors)>,
     /// The id patterns of ListTransactions requests in progress.
-    patterns: SortedMap<ConnectionId, Matcher>,
+    patterns: BTreeMap<ConnectionId, Matcher>,
 }
 
 impl TransactionCoordinator {
@@ -101,10 +100,10 @@ impl TransactionCoordinator {
             shards: Coordinator::with_config(config),
             sender: MarkerSender::default(),
             calls: Calls::default(),
-            allocations: SortedMap::new(),
+            allocations: BTreeMap::new(),
             last_ticket: 0,
             verified: VecDeque::new(),
-            patterns: SortedMap::new(),
+            patterns: BTreeMap::new(),
         }
     }
 
@@ -253,7 +252,7 @@ impl TransactionCoordinator {
     }
 }
 
-fn by_topic(partitions: &SortedSet<TopicPartition>) -> std::vec::IntoIter<(KafkaString, Vec<i32>)> {
+fn by_topic(partitions: &BTreeSet<TopicPartition>) -> std::vec::IntoIter<(KafkaString, Vec<i32>)> {
     let mut topics: Vec<(KafkaString, Vec<i32>)> = Vec::new();
     for TopicPartition { topic, partition } in partitions {
         match topics.last_mut() {

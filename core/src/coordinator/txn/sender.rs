@@ -1,6 +1,9 @@
 //! Sends the markers of prepared transactions until every partition has one.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{
     by_topic,
@@ -14,7 +17,6 @@ use crate::{
         ErrorCode,
         messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
     },
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -28,7 +30,7 @@ pub(super) type Owner = (ShardId, Arc<str>);
 struct Delivery {
     owner: Owner,
     marker: WritableTxnMarker,
-    remaining: SortedSet<TopicPartition>,
+    remaining: BTreeSet<TopicPartition>,
     /// The brokers of this round that have yet to respond.
     in_flight: usize,
     backoff_ms: u64,
@@ -36,9 +38,9 @@ struct Delivery {
 
 #[derive(Debug, Default)]
 pub(super) struct MarkerSender {
-    deliveries: SortedMap<u64, Delivery>,
+    deliveries: BTreeMap<u64, Delivery>,
     /// The next round of each delivery that has none in flight.
-    rounds: SortedSet<(Instant, u64)>,
+    rounds: BTreeSet<(Instant, u64)>,
 }
 
 impl MarkerSender {
@@ -47,7 +49,7 @@ impl MarkerSender {
         ticket: u64,
         owner: Owner,
         mut marker: WritableTxnMarker,
-        remaining: SortedSet<TopicPartition>,
+        remaining: BTreeSet<TopicPartition>,
     ) {
         marker.coordinator_epoch = owner.0.epoch.0;
         self.deliveries.insert(
@@ -87,7 +89,7 @@ impl MarkerSender {
             }
 
             debug_assert_eq!(delivery.in_flight, 0, "the previous round has ended");
-            let mut by_leader: SortedMap<NodeId, SortedSet<TopicPartition>> = SortedMap::new();
+            let mut by_leader: BTreeMap<NodeId, BTreeSet<TopicPartition>> = BTreeMap::new();
             // A deleted partition needs no marker. A call to "no leader" fails, and is retried like any other.
             delivery.remaining.retain(|name| {
                 let partition = image

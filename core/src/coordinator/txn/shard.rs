@@ -1,6 +1,9 @@
 //! The transactional ids of one `__transaction_state` partition: their records, timers and waiting requests.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use super::{
     ADD_PARTITIONS_BATCHED_SINCE, admin,
@@ -29,7 +32,6 @@ use crate::{
         messages::write_txn_markers_request::WritableTxnMarker,
     },
     replay_check::StoredState,
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -40,7 +42,7 @@ type Effects = crate::coordinator::shard::Effects<Task>;
 #[derive(Debug)]
 pub(crate) enum Task {
     /// The marker lacks its topics and coordinator epoch.
-    WriteMarkers(Id, WritableTxnMarker, SortedSet<TopicPartition>),
+    WriteMarkers(Id, WritableTxnMarker, BTreeSet<TopicPartition>),
     AllocateProducerId(Id),
 }
 
@@ -76,12 +78,12 @@ struct Waiting {
 
 #[derive(Debug)]
 pub(crate) struct TransactionShard {
-    entries: SortedMap<Id, Entry>,
+    entries: BTreeMap<Id, Entry>,
     bytes: usize,
-    waiting: SortedMap<Id, VecDeque<Waiting>>,
-    timers: SortedSet<(Instant, Id, Timer)>,
+    waiting: BTreeMap<Id, VecDeque<Waiting>>,
+    timers: BTreeSet<(Instant, Id, Timer)>,
     /// The ids without a transaction, by their expiry.
-    idle: SortedSet<(Instant, Id)>,
+    idle: BTreeSet<(Instant, Id)>,
     last_holders: LastHolders,
     /// For all shards of this broker.
     max_bytes: usize,
@@ -404,11 +406,11 @@ impl Shard for TransactionShard {
 
     fn new(layers: Layers<'_>, _seed: [u8; 32], planted: PlantedSet) -> Self {
         Self {
-            entries: SortedMap::new(),
+            entries: BTreeMap::new(),
             bytes: 0,
-            waiting: SortedMap::new(),
-            timers: SortedSet::new(),
-            idle: SortedSet::new(),
+            waiting: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            idle: BTreeSet::new(),
             last_holders: LastHolders::default(),
             max_bytes: state_limit(&layers, broker_keys::SEEDLOG_TRANSACTION_STATE_MAX_BYTES),
             unused_ids: Vec::new(),

@@ -2,11 +2,12 @@
 //!
 //! `Empty → Ongoing → PrepareCommit | PrepareAbort → CompleteCommit | CompleteAbort → Ongoing → …`
 
+use std::collections::BTreeSet;
+
 use crate::{
     batch::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID},
     ids::TopicPartition,
     protocol::ErrorCode,
-    sorted::SortedSet,
 };
 
 /// The last epoch that a producer gets. The one above is kept for the marker that fences it.
@@ -84,7 +85,7 @@ pub(super) struct Transaction {
     pub(super) last_epoch: i16,
     pub(super) timeout_ms: i32,
     pub(super) state: State,
-    pub(super) partitions: SortedSet<TopicPartition>,
+    pub(super) partitions: BTreeSet<TopicPartition>,
     pub(super) started_ms: i64,
     pub(super) updated_ms: i64,
     /// Whether the transaction follows KIP-890, where each marker bumps the epoch.
@@ -100,7 +101,7 @@ impl Transaction {
         last_epoch: NO_PRODUCER_EPOCH,
         timeout_ms: 0,
         state: State::Empty,
-        partitions: SortedSet::new(),
+        partitions: BTreeSet::new(),
         started_ms: -1,
         updated_ms: -1,
         is_v2: false,

@@ -8,10 +8,11 @@
 //!
 //! The wait keeps a node that starts first from deciding alone. Its end keeps brokers that are gone for good from stopping retention.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::{
     ids::NodeId,
     protocol::private::{ClockReading, MajorityTime},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -37,8 +38,8 @@ pub(super) struct Turnout {
 #[derive(Debug)]
 pub(super) struct Comparison {
     /// The voters and the registered brokers, fenced ones too.
-    members: SortedSet<NodeId>,
-    samples: SortedMap<NodeId, Sample>,
+    members: BTreeSet<NodeId>,
+    samples: BTreeMap<NodeId, Sample>,
     /// When a majority last reported, or since when this leader has been listening if that is later.
     majority_at: Instant,
 }
@@ -46,13 +47,13 @@ pub(super) struct Comparison {
 impl Comparison {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
-            members: SortedSet::new(),
-            samples: SortedMap::new(),
+            members: BTreeSet::new(),
+            samples: BTreeMap::new(),
             majority_at: now,
         }
     }
 
-    pub(super) fn set_members(&mut self, members: SortedSet<NodeId>) {
+    pub(super) fn set_members(&mut self, members: BTreeSet<NodeId>) {
         self.members = members;
     }
 

@@ -18,6 +18,8 @@ mod conditions;
 mod model;
 mod own;
 
+use std::collections::BTreeSet;
+
 use self::{
     comparison::{Comparison, SAMPLE_MS, agreed_by},
     own::OwnClock,
@@ -27,7 +29,6 @@ use crate::{
     ids::NodeId,
     planted::{Planted, PlantedSet},
     protocol::private::{ClockReading, MajorityTime},
-    sorted::SortedSet,
     time::{Instant, Now, Timestamp},
 };
 
@@ -146,7 +147,7 @@ impl Clock {
     }
 
     /// Sets the voters and the registered brokers while this node leads the quorum, and `None` otherwise.
-    pub(crate) fn set_members(&mut self, now: Instant, members: Option<SortedSet<NodeId>>) {
+    pub(crate) fn set_members(&mut self, now: Instant, members: Option<BTreeSet<NodeId>>) {
         let Some(members) = members else {
             self.comparison = None;
             return;

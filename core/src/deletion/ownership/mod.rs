@@ -26,6 +26,8 @@
 mod conditions;
 mod survey;
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use self::survey::{Listing, Restores, Survey, Trigger};
@@ -34,7 +36,6 @@ use crate::{
     controller::{Capability, image::MetadataImage, records::StoreClaimV1},
     ids::{NodeId, Offset},
     remote::{Store, StoreOp, StoreResult, keys::Mark},
-    sorted::SortedSet,
     time::Instant,
 };
 
@@ -151,7 +152,7 @@ pub(crate) struct Ownership {
     /// Since when no other cluster has shown itself.
     quiet_since: Option<Instant>,
     /// The PUTs of marks in flight.
-    puts: SortedSet<u64>,
+    puts: BTreeSet<u64>,
     has_last_put_failed: bool,
     restores: Restores,
 }

@@ -1,5 +1,7 @@
 //! Lists what the object store shows of its owner: the marks, the pointers of a restore, and if need be one committed object.
 
+use std::collections::BTreeSet;
+
 use crate::{
     controller::{image::MetadataImage, records::StoreClaimV1},
     deletion::ranges::is_committed,
@@ -7,7 +9,6 @@ use crate::{
         Store, StoreOp,
         keys::{Keys, Mark, RestorePointer},
     },
-    sorted::SortedSet,
     time::Instant,
 };
 
@@ -43,7 +44,7 @@ pub(super) struct Restores {
 pub(super) struct Survey {
     pub(super) began: Instant,
     pub(super) trigger: Trigger,
-    pub(super) marks: SortedSet<Mark>,
+    pub(super) marks: BTreeSet<Mark>,
     pub(super) restores: Restores,
     pub(super) has_committed_object: bool,
     listing: Listing,
@@ -63,7 +64,7 @@ impl Survey {
         let mut survey = Self {
             began: now,
             trigger,
-            marks: SortedSet::new(),
+            marks: BTreeSet::new(),
             restores: Restores::default(),
             has_committed_object: false,
             listing,

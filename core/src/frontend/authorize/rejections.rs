@@ -1,5 +1,7 @@
 //! Error responses for denied requests.
 
+use std::collections::BTreeSet;
+
 use crate::{
     controller::{
         AnyReply, AnyRequest, ControllerReply, ControllerRequest,
@@ -17,7 +19,6 @@ use crate::{
             offset_fetch_request::OffsetFetchRequestTopics, offset_fetch_response as fetched,
         },
     },
-    sorted::SortedSet,
 };
 
 /// Builds a message whose other fields have their defaults.
@@ -200,7 +201,7 @@ pub(in crate::frontend) fn rejection(body: Body, version: i16, error: ErrorCode)
         }
         Body::AlterUserScramCredentials(request) => {
             let deleted = request.deletions.iter().map(|it| it.name.as_str());
-            let users: SortedSet<&str> = deleted
+            let users: BTreeSet<&str> = deleted
                 .chain(request.upsertions.iter().map(|it| it.name.as_str()))
                 .collect();
             let results = map(users, |user| {

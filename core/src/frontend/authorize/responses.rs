@@ -1,6 +1,6 @@
 //! Filters a handler's response, and adds the entries that were removed from its request.
 
-use std::{mem::take, sync::Arc};
+use std::{collections::BTreeMap, mem::take, sync::Arc};
 
 use super::Check;
 use crate::{
@@ -20,7 +20,6 @@ use crate::{
         },
         private::{CarriedBy, Carrier, linking::GroupsOfLink},
     },
-    sorted::SortedMap,
 };
 
 const HIDDEN_ASSIGNMENT: &str = "The group is assigned a topic that the client may not describe.";
@@ -235,7 +234,7 @@ pub(in crate::frontend) fn merge(whole: &mut Body, part: Body) {
 
 /// `part` holds denied groups, or the denied topics of permitted groups.
 fn merge_offsets(whole: &mut m::OffsetFetchResponseData, part: m::OffsetFetchResponseData) {
-    let mut topics: SortedMap<String, Vec<OffsetFetchResponseTopics>> = SortedMap::new();
+    let mut topics: BTreeMap<String, Vec<OffsetFetchResponseTopics>> = BTreeMap::new();
     for group in part.groups {
         match group.error_code {
             0 => topics

@@ -3,11 +3,12 @@
 //! What the response queue has admitted stays. The rest could not wait, so over the limit the connection that has held such memory
 //! longest is evicted. Clients, the controller listener and followers each have their own share.
 
+use std::collections::BTreeMap;
+
 use super::LARGE_BYTES;
 use crate::{
     frontend::response_queue::ResponseQueue,
     ids::{ConnectionId, NodeId},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -45,7 +46,7 @@ impl Pinned {
 struct Share {
     bytes: usize,
     /// By rank, which is by age.
-    holders: SortedMap<u64, (ConnectionId, usize)>,
+    holders: BTreeMap<u64, (ConnectionId, usize)>,
     next_rank: u64,
     /// The holders below this rank have stalled.
     stalled_below: u64,
@@ -57,7 +58,7 @@ struct Share {
 impl Share {
     const EMPTY: Self = Self {
         bytes: 0,
-        holders: SortedMap::new(),
+        holders: BTreeMap::new(),
         next_rank: 0,
         stalled_below: 0,
         stalled_bytes: 0,

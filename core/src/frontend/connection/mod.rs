@@ -5,7 +5,7 @@
 //! logs to open blocks its connection: it has not appended yet, so later requests would overtake it.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, BTreeSet, VecDeque},
     net::{IpAddr, Ipv4Addr},
 };
 
@@ -33,7 +33,6 @@ use crate::{
     ids::{ConnectionId, NodeId},
     planted::{Planted, PlantedSet},
     request::RequestToken,
-    sorted::{SortedMap, SortedSet},
     storage::Frame,
     time::Instant,
 };
@@ -70,14 +69,14 @@ fn is_produce(frame: &Bytes) -> bool {
 /// All connections of a broker.
 #[derive(Debug)]
 pub struct Connections {
-    connections: SortedMap<ConnectionId, Connection>,
+    connections: BTreeMap<ConnectionId, Connection>,
     /// The connections that are paused for the total of all producers.
-    crowded: SortedSet<ConnectionId>,
+    crowded: BTreeSet<ConnectionId>,
     /// The one connection of each broker that uses the followers' share.
-    followers: SortedMap<NodeId, ConnectionId>,
-    muted: SortedSet<(Instant, ConnectionId)>,
+    followers: BTreeMap<NodeId, ConnectionId>,
+    muted: BTreeSet<(Instant, ConnectionId)>,
     /// Connections with a large response that has not reached the socket.
-    backpressured: SortedSet<ConnectionId>,
+    backpressured: BTreeSet<ConnectionId>,
     budget: Budget,
     /// Produce bytes that a connection may have beyond its budget. They share an fsync, which is paid per partition.
     produce_allowance: usize,
@@ -90,13 +89,13 @@ impl Connections {
     /// Creates an empty connection table.
     #[must_use]
     pub const fn new(budget: Budget) -> Self {
-        let connections = SortedMap::new();
+        let connections = BTreeMap::new();
         Self {
             connections,
-            crowded: SortedSet::new(),
-            followers: SortedMap::new(),
-            muted: SortedSet::new(),
-            backpressured: SortedSet::new(),
+            crowded: BTreeSet::new(),
+            followers: BTreeMap::new(),
+            muted: BTreeSet::new(),
+            backpressured: BTreeSet::new(),
             budget,
             produce_allowance: 0,
             produces: ProduceMemory::new(budget.total_bytes),

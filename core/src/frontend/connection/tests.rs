@@ -1,14 +1,13 @@
 //! Tests of request order, memory budgets and disconnects.
 
 use super::*;
-use crate::broker::Output;
 
 const PRODUCE: &[u8] = &[0, 0, 0, 9];
 const FETCH: &[u8] = &[0, 1, 0, 9];
 const A: ConnectionId = ConnectionId(1);
 const HOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-fn connected() -> (Connections, VecDeque<Output>) {
+fn connected() -> (Connections, VecDeque<Effect>) {
     let mut connections = Connections::new(Budget {
         connection_bytes: 100,
         total_bytes: 150,
@@ -18,9 +17,9 @@ fn connected() -> (Connections, VecDeque<Output>) {
     (connections, VecDeque::new())
 }
 
-fn sent(outputs: &VecDeque<Output>) -> Vec<Frame> {
-    let frame = |output: &Output| match output {
-        Output::Send { frame, .. } => Some(frame.clone()),
+fn sent(outputs: &VecDeque<Effect>) -> Vec<Frame> {
+    let frame = |output: &Effect| match output {
+        Effect::Send { frame, .. } => Some(frame.clone()),
         _ => None,
     };
     outputs.iter().filter_map(frame).collect()
@@ -34,36 +33,36 @@ fn frame(text: &'static str) -> Frame {
 fn responses_are_sent_in_request_order() {
     let (mut connections, mut outputs) = connected();
     for _ in 0..3 {
-        connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
+        connections.enqueue(A, Bytes::from_static(PRODUCE).into(), &mut outputs);
     }
-    let tokens: Vec<_> = std::iter::from_fn(|| connections.start_next(A))
+    let tokens: Vec<_> = std::iter::from_fn(|| connections.dequeue(A))
         .map(|(token, _)| token)
         .collect();
     assert_eq!(tokens.len(), 3, "produces may overlap");
-    connections.answer(tokens[2], Some(frame("third")), &mut outputs);
-    connections.answer(tokens[1], None, &mut outputs);
+    connections.complete(tokens[2], Some(frame("third")), &mut outputs);
+    connections.complete(tokens[1], None, &mut outputs);
     assert_eq!(sent(&outputs), []);
-    connections.answer(tokens[0], Some(frame("first")), &mut outputs);
+    connections.complete(tokens[0], Some(frame("first")), &mut outputs);
     assert_eq!(sent(&outputs), [frame("first"), frame("third")]);
 }
 
 #[test]
 fn fetch_waits_for_all_earlier_produce_responses() {
     let (mut connections, mut outputs) = connected();
-    connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
-    connections.on_frame(A, Bytes::from_static(FETCH), &mut outputs);
-    connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
-    let (produce, _) = connections.start_next(A).unwrap();
-    assert!(connections.start_next(A).is_none());
-    connections.answer(produce, None, &mut outputs);
-    let (fetch, bytes) = connections.start_next(A).unwrap();
-    assert_eq!(&bytes[..], FETCH);
+    connections.enqueue(A, Bytes::from_static(PRODUCE).into(), &mut outputs);
+    connections.enqueue(A, Bytes::from_static(FETCH).into(), &mut outputs);
+    connections.enqueue(A, Bytes::from_static(PRODUCE).into(), &mut outputs);
+    let (produce, _) = connections.dequeue(A).unwrap();
+    assert!(connections.dequeue(A).is_none());
+    connections.complete(produce, None, &mut outputs);
+    let (fetch, bytes) = connections.dequeue(A).unwrap();
+    assert_eq!(&bytes.bytes[..], FETCH);
     assert!(
-        connections.start_next(A).is_none(),
+        connections.dequeue(A).is_none(),
         "a produce does not overtake a fetch"
     );
-    connections.answer(fetch, None, &mut outputs);
-    assert!(connections.start_next(A).is_some());
+    connections.complete(fetch, None, &mut outputs);
+    assert!(connections.dequeue(A).is_some());
 }
 
 #[test]
@@ -71,21 +70,21 @@ fn connection_over_its_budget_is_paused_and_read_again_once_half_is_free() {
     let (mut connections, mut outputs) = connected();
     let mut big = vec![0; 60];
     big[3] = 9;
-    connections.on_frame(A, Bytes::from(big.clone()), &mut outputs);
+    connections.enqueue(A, Bytes::from(big.clone()).into(), &mut outputs);
     assert!(outputs.is_empty());
-    connections.on_frame(A, Bytes::from(big), &mut outputs);
+    connections.enqueue(A, Bytes::from(big).into(), &mut outputs);
     assert!(matches!(
         outputs.pop_back(),
-        Some(Output::PauseReading { connection: A })
+        Some(Effect::PauseReading { connection: A })
     ));
-    let (first, _) = connections.start_next(A).unwrap();
-    let (second, _) = connections.start_next(A).unwrap();
-    connections.answer(first, None, &mut outputs);
+    let (first, _) = connections.dequeue(A).unwrap();
+    let (second, _) = connections.dequeue(A).unwrap();
+    connections.complete(first, None, &mut outputs);
     assert!(outputs.is_empty(), "60 of 100 bytes are still held");
-    connections.answer(second, None, &mut outputs);
+    connections.complete(second, None, &mut outputs);
     assert!(matches!(
         outputs.pop_back(),
-        Some(Output::ResumeReading { connection: A })
+        Some(Effect::ResumeReading { connection: A })
     ));
 }
 
@@ -94,14 +93,14 @@ fn total_budget_pauses_connections_that_send_more() {
     let (mut connections, mut outputs) = connected();
     let b = ConnectionId(2);
     connections.on_connected(b, 0, HOST);
-    connections.on_frame(A, Bytes::from(vec![0; 90]), &mut outputs);
-    connections.on_frame(b, Bytes::from(vec![0; 90]), &mut outputs);
+    connections.enqueue(A, Bytes::from(vec![0; 90]).into(), &mut outputs);
+    connections.enqueue(b, Bytes::from(vec![0; 90]).into(), &mut outputs);
     assert!(
-        matches!(outputs.pop_back(), Some(Output::PauseReading { connection }) if connection == b)
+        matches!(outputs.pop_back(), Some(Effect::PauseReading { connection }) if connection == b)
     );
-    connections.on_closed(A, &mut outputs);
+    connections.remove(A, &mut outputs);
     assert!(outputs.is_empty(), "90 of 150 bytes are still held");
-    connections.on_closed(b, &mut outputs);
+    connections.remove(b, &mut outputs);
     assert!(
         outputs.is_empty(),
         "a connection that is gone is not read again"
@@ -116,9 +115,9 @@ fn requests_that_wait_for_records_hold_up_no_producer() {
         connections.on_connected(poller, 0, HOST);
         let mut fetch = vec![0; 90];
         fetch[1] = 1;
-        connections.on_frame(poller, Bytes::from(fetch), &mut outputs);
+        connections.enqueue(poller, Bytes::from(fetch).into(), &mut outputs);
     }
-    connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
+    connections.enqueue(A, Bytes::from_static(PRODUCE).into(), &mut outputs);
     assert!(!connections.is_paused(A));
 }
 
@@ -129,10 +128,10 @@ fn produce_memory_never_pauses_a_fetching_connection() {
     connections.on_connected(follower, 0, HOST);
     let mut produce = vec![0; 160];
     produce[3] = 9;
-    connections.on_frame(A, Bytes::from(produce), &mut outputs);
+    connections.enqueue(A, Bytes::from(produce).into(), &mut outputs);
     assert!(connections.is_paused(A));
     // The follower's fetch frees the producer's memory.
-    connections.on_frame(follower, Bytes::from_static(FETCH), &mut outputs);
+    connections.enqueue(follower, Bytes::from_static(FETCH).into(), &mut outputs);
     assert!(!connections.is_paused(follower));
 }
 
@@ -140,28 +139,28 @@ fn produce_memory_never_pauses_a_fetching_connection() {
 fn only_a_produce_starts_behind_a_large_unsent_response() {
     let (mut connections, mut outputs) = connected();
     for _ in 0..3 {
-        connections.on_frame(A, Bytes::from_static(FETCH), &mut outputs);
+        connections.enqueue(A, Bytes::from_static(FETCH).into(), &mut outputs);
     }
-    let (small, _) = connections.start_next(A).unwrap();
-    connections.answer(small, Some(frame("small")), &mut outputs);
-    let (large, _) = connections.start_next(A).unwrap();
+    let (small, _) = connections.dequeue(A).unwrap();
+    connections.complete(small, Some(frame("small")), &mut outputs);
+    let (large, _) = connections.dequeue(A).unwrap();
     let response = Frame::Whole(Bytes::from(vec![0; LARGE_BYTES]));
-    connections.answer(large, Some(response), &mut outputs);
-    assert!(connections.start_next(A).is_none());
+    connections.complete(large, Some(response), &mut outputs);
+    assert!(connections.dequeue(A).is_none());
     assert!(connections.on_sent(A));
-    let (last, _) = connections.start_next(A).unwrap();
+    let (last, _) = connections.dequeue(A).unwrap();
     let response = Frame::Whole(Bytes::from(vec![0; LARGE_BYTES]));
-    connections.answer(last, Some(response), &mut outputs);
-    connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
-    assert!(connections.start_next(A).is_some());
+    connections.complete(last, Some(response), &mut outputs);
+    connections.enqueue(A, Bytes::from_static(PRODUCE).into(), &mut outputs);
+    assert!(connections.dequeue(A).is_some());
 }
 
 #[test]
 fn nothing_starts_after_a_close() {
     let (mut connections, mut outputs) = connected();
-    connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
-    connections.close(A, &mut outputs);
-    assert!(connections.start_next(A).is_none());
+    connections.enqueue(A, Bytes::from_static(PRODUCE).into(), &mut outputs);
+    connections.disconnect(A, &mut outputs);
+    assert!(connections.dequeue(A).is_none());
     assert!(!connections.is_open(A));
 }
 
@@ -170,14 +169,14 @@ fn produces_behind_a_waiting_request_pause_no_other_producer() {
     let (mut connections, mut outputs) = connected();
     let other = ConnectionId(2);
     connections.on_connected(other, 0, HOST);
-    connections.on_frame(A, Bytes::from_static(FETCH), &mut outputs);
-    let (waiting, _) = connections.start_next(A).unwrap();
-    connections.on_frame(A, Bytes::from(vec![0; 200]), &mut outputs);
-    connections.on_frame(other, Bytes::from_static(PRODUCE), &mut outputs);
+    connections.enqueue(A, Bytes::from_static(FETCH).into(), &mut outputs);
+    let (waiting, _) = connections.dequeue(A).unwrap();
+    connections.enqueue(A, Bytes::from(vec![0; 200]).into(), &mut outputs);
+    connections.enqueue(other, Bytes::from_static(PRODUCE).into(), &mut outputs);
     assert!(connections.is_paused(A) && !connections.is_paused(other));
-    connections.answer(waiting, Some(frame("fetched")), &mut outputs);
+    connections.complete(waiting, Some(frame("fetched")), &mut outputs);
     assert_eq!(connections.produce_bytes(), 200 + PRODUCE.len());
-    connections.on_closed(A, &mut outputs);
+    connections.remove(A, &mut outputs);
     assert_eq!(connections.produce_bytes(), PRODUCE.len());
 }
 
@@ -189,9 +188,9 @@ fn a_producer_may_have_more_pending_than_other_clients() {
         let (mut outputs, frame) = (VecDeque::new(), Bytes::from(vec![key; 1 << 20]));
         for _ in 0..=mebibytes {
             assert!(outputs.is_empty());
-            connections.on_frame(A, frame.clone(), &mut outputs);
+            connections.enqueue(A, frame.clone().into(), &mut outputs);
         }
-        assert!(matches!(outputs[0], Output::PauseReading { .. }));
+        assert!(matches!(outputs[0], Effect::PauseReading { .. }));
     }
 }
 
@@ -201,14 +200,14 @@ fn full_budget_pauses_the_largest_producers_and_not_a_modest_one() {
     let large = [2, 3, 4].map(ConnectionId);
     for connection in large {
         connections.on_connected(connection, 0, HOST);
-        connections.on_frame(connection, Bytes::from(vec![0; 80]), &mut outputs);
+        connections.enqueue(connection, Bytes::from(vec![0; 80]).into(), &mut outputs);
     }
-    connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
+    connections.enqueue(A, Bytes::from_static(PRODUCE).into(), &mut outputs);
     assert!(connections.is_paused(large[2]) && !connections.is_paused(A));
-    connections.on_frame(A, Bytes::from(vec![0; 80]), &mut outputs);
+    connections.enqueue(A, Bytes::from(vec![0; 80]).into(), &mut outputs);
     assert!(connections.is_paused(A));
-    while let Some((token, _)) = connections.start_next(A) {
-        connections.answer(token, None, &mut outputs);
+    while let Some((token, _)) = connections.dequeue(A) {
+        connections.complete(token, None, &mut outputs);
     }
     assert!(connections.is_paused(large[2]) && !connections.is_paused(A));
 }
@@ -224,9 +223,9 @@ fn stalled_clients_shrink_no_response_of_a_follower_and_soon_none_of_other_clien
         connections.on_connected(connection, 0, HOST);
     }
     connections.set_follower(follower, NodeId(2));
-    connections.on_frame(A, Bytes::from_static(FETCH), &mut outputs);
-    let (token, _) = connections.start_next(A).unwrap();
-    connections.answer(
+    connections.enqueue(A, Bytes::from_static(FETCH).into(), &mut outputs);
+    let (token, _) = connections.dequeue(A).unwrap();
+    connections.complete(
         token,
         Some(Frame::Whole(vec![0; 32 << 20].into())),
         &mut outputs,
@@ -248,13 +247,13 @@ fn stalled_clients_shrink_no_response_of_a_follower_and_soon_none_of_other_clien
 fn produce_that_waits_behind_another_holds_no_frame() {
     let (mut connections, mut outputs) = connected();
     for _ in 0..2 {
-        connections.on_frame(A, Bytes::from(vec![0; 40]), &mut outputs);
+        connections.enqueue(A, Bytes::from(vec![0; 40]).into(), &mut outputs);
     }
-    let [stuck, done] = [(); 2].map(|()| connections.start_next(A).unwrap().0);
-    connections.answer(done, Some(frame("second")), &mut outputs);
+    let [stuck, done] = [(); 2].map(|()| connections.dequeue(A).unwrap().0);
+    connections.complete(done, Some(frame("second")), &mut outputs);
     assert_eq!(connections.produce_bytes(), 40);
     connections.on_freed(stuck);
     assert_eq!(connections.produce_bytes(), 0);
-    connections.answer(stuck, Some(frame("first")), &mut outputs);
+    connections.complete(stuck, Some(frame("first")), &mut outputs);
     assert_eq!((connections.produce_bytes(), sent(&outputs).len()), (0, 2));
 }

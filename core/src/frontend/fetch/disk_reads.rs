@@ -1,9 +1,8 @@
 //! Admission of disk reads: each needs a buffer, so only so many run at once and the other fetches queue.
 
-use crate::{
-    log::ReadId,
-    sorted::{SortedMap, SortedSet},
-};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::log::ReadId;
 
 /// A read in progress. It outlives a closed connection, as its buffer does.
 #[derive(Clone, Copy, Debug)]
@@ -20,9 +19,9 @@ pub(super) struct DiskRead {
 pub(super) struct DiskReads {
     limit: usize,
     reserved: usize,
-    running: SortedMap<ReadId, DiskRead>,
+    running: BTreeMap<ReadId, DiskRead>,
     /// Followers first, because producers wait for them; then by age.
-    queued: SortedSet<(bool, u64)>,
+    queued: BTreeSet<(bool, u64)>,
 }
 
 impl DiskReads {
@@ -30,8 +29,8 @@ impl DiskReads {
         Self {
             limit,
             reserved: 0,
-            running: SortedMap::new(),
-            queued: SortedSet::new(),
+            running: BTreeMap::new(),
+            queued: BTreeSet::new(),
         }
     }
 

@@ -1,5 +1,7 @@
 //! The fetch purgatory: holds and indexes the requests that wait for records or for the disk.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     Fetching, Key, Services,
     disk_reads::{DiskRead, DiskReads},
@@ -12,7 +14,6 @@ use crate::{
     planted::PlantedSet,
     protocol::FetchPartition,
     replication::{ByteRateLimiter, FetchSessions, SlotId},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -24,14 +25,14 @@ const RESPONSE_BYTES_MAX: usize = 55 << 20;
 #[derive(Debug)]
 pub(in crate::frontend) struct ParkedFetches {
     pub(super) sessions: FetchSessions<Key, FetchPartition>,
-    fetches: SortedMap<u64, Fetching>,
-    by_connection: SortedMap<ConnectionId, u64>,
-    by_slot: SortedMap<SlotId, SortedSet<u64>>,
-    by_session: SortedMap<i32, u64>,
+    fetches: BTreeMap<u64, Fetching>,
+    by_connection: BTreeMap<ConnectionId, u64>,
+    by_slot: BTreeMap<SlotId, BTreeSet<u64>>,
+    by_session: BTreeMap<i32, u64>,
     pub(super) disk_reads: DiskReads,
     pub(super) throttle: ByteRateLimiter,
     pub(super) response_bytes_max: usize,
-    deadlines: SortedSet<(Instant, u64)>,
+    deadlines: BTreeSet<(Instant, u64)>,
     /// When this broker last took over a replicated partition.
     elected_at: Option<Instant>,
     next: u64,
@@ -53,12 +54,12 @@ impl ParkedFetches {
                 .unwrap_or(RESPONSE_BYTES_MAX)
                 .min(RESPONSE_BYTES_MAX),
             sessions: FetchSessions::new(session_slots).within(planted),
-            fetches: SortedMap::new(),
-            by_connection: SortedMap::new(),
-            by_slot: SortedMap::new(),
-            by_session: SortedMap::new(),
+            fetches: BTreeMap::new(),
+            by_connection: BTreeMap::new(),
+            by_slot: BTreeMap::new(),
+            by_session: BTreeMap::new(),
             disk_reads: DiskReads::new(Capacity::ReadMemory.size_within(planted, memory.reads())),
-            deadlines: SortedSet::new(),
+            deadlines: BTreeSet::new(),
             throttle: ByteRateLimiter::NEW,
             elected_at: None,
             next: 0,
@@ -227,7 +228,7 @@ impl ParkedFetches {
     }
 
     /// Returns the parked requests that read a partition, directly or by their sessions.
-    pub(super) fn waiting_for(&self, slot: SlotId, keys: &[Key]) -> SortedSet<u64> {
+    pub(super) fn waiting_for(&self, slot: SlotId, keys: &[Key]) -> BTreeSet<u64> {
         let mut waiting = self.by_slot.get(&slot).cloned().unwrap_or_default();
         let watchers = keys.iter().flat_map(|key| self.sessions.watchers(key));
         waiting.extend(watchers.filter_map(|session| self.by_session.get(&session)));

@@ -1,10 +1,11 @@
 //! Selects a consumer's preferred read replica: `replica.selector.class` (KIP-392).
 
+use std::collections::BTreeMap;
+
 use crate::{
     frontend::Services,
     ids::NodeId,
     replication::{FetchClaim, Partition, ReadableReplica, preferred_read_replica},
-    sorted::SortedMap,
 };
 
 /// Returns a live follower in the consumer's rack that has the fetch offset, if this broker leads from another rack.
@@ -20,7 +21,7 @@ pub(super) fn find(
     if partition.high_watermark() < leadership.epoch_start() {
         return None;
     }
-    let racks: SortedMap<NodeId, &str> = services
+    let racks: BTreeMap<NodeId, &str> = services
         .cluster
         .live_brokers(listener)
         .map(|(node, _, rack)| (node, rack.unwrap_or_default()))

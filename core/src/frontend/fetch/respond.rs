@@ -1,5 +1,7 @@
 //! Builds and sends the Fetch response, and updates the fetch session.
 
+use std::collections::BTreeSet;
+
 use super::{Fetching, PartitionFetch, end};
 use crate::{
     frontend::{Call, Frontend, Services, quotas},
@@ -9,7 +11,6 @@ use crate::{
         FetchTopicResponse, FramePart, LeaderIdAndEpoch, SmallArray, encode_fetch_response,
     },
     replication::FetchContext,
-    sorted::SortedSet,
     storage::{Frame, Part},
 };
 
@@ -78,8 +79,8 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
 }
 
 /// Sets the current leader of rejected partitions, and returns those leaders.
-fn name_leaders(services: &Services<'_>, entries: &mut [PartitionFetch]) -> SortedSet<NodeId> {
-    let mut leaders = SortedSet::new();
+fn name_leaders(services: &Services<'_>, entries: &mut [PartitionFetch]) -> BTreeSet<NodeId> {
+    let mut leaders = BTreeSet::new();
     for entry in entries {
         let code = entry.response.error_code;
         if !matches!(

@@ -7,7 +7,7 @@ mod errors;
 mod freeing;
 mod retries;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Call, CheckedFrame, Frontend, Services, TopicRef, verification::Verified};
 use crate::{
@@ -21,7 +21,6 @@ use crate::{
         ProduceResponse, ProduceTopicResponse, SmallArray,
     },
     replication::{AckToken, Acknowledged, AppendFailure, SlotId},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 use appending::Appending;
@@ -67,7 +66,7 @@ struct PendingPartition {
 /// The produce purgatory.
 #[derive(Debug, Default)]
 pub(super) struct PendingProduces {
-    pending: SortedMap<u64, Pending>,
+    pending: BTreeMap<u64, Pending>,
     deadlines: deadlines::Deadlines,
     next: u64,
     validator: Validator,
@@ -205,7 +204,7 @@ impl PartialResponse {
         services: &Services<'_>,
         call: Call,
     ) -> Vec<NodeEndpoint> {
-        let mut leaders = SortedSet::new();
+        let mut leaders = BTreeSet::new();
         let by_id = call.version >= TOPIC_ID_SINCE;
         for (topic, entries) in self.topics.iter().zip(&mut self.entries) {
             let rejected = |entry: &&mut PendingPartition| {

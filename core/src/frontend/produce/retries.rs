@@ -4,11 +4,12 @@
 //! writable, batch 1 would be appended first and batch 0 could never follow. For a known producer, batch 1 would get
 //! OUT_OF_ORDER_SEQUENCE_NUMBER. In both cases it gets batch 0's retriable error instead.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::{
     batch::BatchHeader,
     frontend::TopicRef,
     protocol::{ErrorCode, ProducePartition},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -61,8 +62,8 @@ struct Rejected {
 /// The earliest rejected batch of each stream, until its retry arrives.
 #[derive(Debug, Default)]
 pub(super) struct ExpectedRetries {
-    rejected: SortedMap<Stream, Rejected>,
-    by_expiry: SortedSet<(Instant, Stream)>,
+    rejected: BTreeMap<Stream, Rejected>,
+    by_expiry: BTreeSet<(Instant, Stream)>,
 }
 
 impl ExpectedRetries {

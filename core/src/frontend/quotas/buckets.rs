@@ -2,6 +2,7 @@
 
 use std::{
     borrow::Cow,
+    collections::BTreeMap,
     hash::{Hash, Hasher},
     net::IpAddr,
     time::Duration,
@@ -12,7 +13,6 @@ use siphasher::sip::SipHasher13;
 use crate::{
     controller::image::{MetadataImage, QuotaKey},
     request::RequestContext,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -121,7 +121,7 @@ impl Quota {
 #[derive(Debug)]
 pub(super) struct Buckets {
     /// When each bucket is full again. A missing bucket is full.
-    full_at: SortedMap<u64, Instant>,
+    full_at: BTreeMap<u64, Instant>,
     prune_at_len: usize,
     /// A bucket holds the quota of this much time.
     burst: Duration,
@@ -131,7 +131,7 @@ pub(super) struct Buckets {
 impl Buckets {
     pub(super) fn new(burst: Duration, overdraft_max: Duration) -> Self {
         Self {
-            full_at: SortedMap::new(),
+            full_at: BTreeMap::new(),
             prune_at_len: 0,
             burst: burst.min(COST_MAX),
             overdraft_max: overdraft_max.min(2 * COST_MAX),

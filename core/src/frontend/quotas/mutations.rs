@@ -2,6 +2,8 @@
 //!
 //! The node that receives a request enforces it, because the controller does not learn the client id.
 
+use std::collections::BTreeMap;
+
 use super::{Buckets, Quota, THROTTLE_MAX, delay};
 use crate::{
     config::broker_keys,
@@ -11,7 +13,6 @@ use crate::{
         authorize::{merge, rejection},
     },
     protocol::{ErrorCode, KafkaString, RequestBody, ResponseBody, messages as m},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -26,7 +27,7 @@ pub(in crate::frontend) struct Mutations {
     is_strict: bool,
     /// Its connection has waited out an overdraft, so one topic is admitted even if others have taken the new credit.
     has_turn: bool,
-    charged: SortedMap<String, i32>,
+    charged: BTreeMap<String, i32>,
     has_rejected: bool,
     rejected: Option<ResponseBody>,
 }
@@ -37,7 +38,7 @@ impl Mutations {
             quota,
             is_strict,
             has_turn: false,
-            charged: SortedMap::new(),
+            charged: BTreeMap::new(),
             has_rejected: false,
             rejected: None,
         }

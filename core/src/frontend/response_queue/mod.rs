@@ -10,12 +10,13 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use crate::{
     capacity::{Capacity, LongWaits},
     ids::{ConnectionId, Offset},
     planted::PlantedSet,
     replication::SlotId,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -48,7 +49,7 @@ struct Place {
     /// The first and the last of the refusals that have followed each other.
     refused: (Instant, Instant),
     /// The batches that were read and found too large, so that they are not read again without a turn.
-    large_batches: SortedMap<SlotId, Offset>,
+    large_batches: BTreeMap<SlotId, Offset>,
 }
 
 #[derive(Debug)]
@@ -56,13 +57,13 @@ pub(super) struct ResponseQueue {
     limit: usize,
     planted: PlantedSet,
     /// The admitted responses that have not reached their sockets.
-    unsent: SortedMap<ConnectionId, usize>,
+    unsent: BTreeMap<ConnectionId, usize>,
     unsent_bytes: usize,
     /// Of the responses that are being read or that wait for a coordinator.
     reserved_bytes: usize,
-    places: SortedMap<ConnectionId, Place>,
+    places: BTreeMap<ConnectionId, Place>,
     /// By the number of their place.
-    waiting: SortedMap<u64, (ConnectionId, Waiter)>,
+    waiting: BTreeMap<u64, (ConnectionId, Waiter)>,
     next_number: u64,
     /// The places below this number have been passed over.
     passed_below: u64,
@@ -75,11 +76,11 @@ impl ResponseQueue {
         Self {
             limit,
             planted,
-            unsent: SortedMap::new(),
+            unsent: BTreeMap::new(),
             unsent_bytes: 0,
             reserved_bytes: 0,
-            places: SortedMap::new(),
-            waiting: SortedMap::new(),
+            places: BTreeMap::new(),
+            waiting: BTreeMap::new(),
             next_number: 0,
             passed_below: 0,
             refused_at: None,
@@ -159,7 +160,7 @@ impl ResponseQueue {
             Place {
                 number: self.next_number - 1,
                 refused: (now, now),
-                large_batches: SortedMap::new(),
+                large_batches: BTreeMap::new(),
             }
         });
         let (first, last) = place.refused;

@@ -2,12 +2,9 @@
 //!
 //! A ShareFetch response is a copy of its records, so a large one also needs a [turn](crate::frontend::response_queue).
 
-use crate::{
-    capacity::Capacity,
-    ids::ConnectionId,
-    planted::PlantedSet,
-    sorted::{SortedMap, SortedSet},
-};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{capacity::Capacity, ids::ConnectionId, planted::PlantedSet};
 
 /// A share partition's disk read.
 #[derive(Clone, Copy, Debug)]
@@ -23,13 +20,13 @@ pub(super) struct Memory {
     /// For the buffers of the reads, and again for the held records.
     limit: usize,
     /// By share partition. An entry outlives its fetch, as the buffer does.
-    reading: SortedMap<u64, Read>,
+    reading: BTreeMap<u64, Read>,
     /// Of the records that wait for the share coordinator.
     held_bytes: usize,
     /// The share partitions of each connection's unsent responses, with their lock durations.
-    unsent: SortedMap<ConnectionId, SortedMap<u64, u64>>,
+    unsent: BTreeMap<ConnectionId, BTreeMap<u64, u64>>,
     /// The fetches that have passed over records because no read could start.
-    waiting: SortedSet<u64>,
+    waiting: BTreeSet<u64>,
 }
 
 impl Memory {
@@ -38,10 +35,10 @@ impl Memory {
         Self {
             planted,
             limit: response_bytes / 4,
-            reading: SortedMap::new(),
+            reading: BTreeMap::new(),
             held_bytes: 0,
-            unsent: SortedMap::new(),
-            waiting: SortedSet::new(),
+            unsent: BTreeMap::new(),
+            waiting: BTreeSet::new(),
         }
     }
 
@@ -94,7 +91,7 @@ impl Memory {
     }
 
     /// Returns the share partitions of a connection's unsent records, each with its lock duration.
-    pub(super) fn dequeue(&mut self, connection: ConnectionId) -> SortedMap<u64, u64> {
+    pub(super) fn dequeue(&mut self, connection: ConnectionId) -> BTreeMap<u64, u64> {
         self.unsent.remove(&connection).unwrap_or_default()
     }
 

@@ -24,7 +24,7 @@ mod settle;
 mod start;
 mod table;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use self::{
     dead_letters::DeadLetters,
@@ -48,7 +48,6 @@ use crate::{
     planted::{Planted, PlantedSet},
     replication::SlotId,
     share::{ShareDefaults, ShareKey, ShareTotals},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -71,11 +70,11 @@ pub(crate) struct ShareRequests {
     table: Table,
     memory: Memory,
     pub(crate) dead_letters: DeadLetters,
-    requests: SortedMap<u64, Request>,
+    requests: BTreeMap<u64, Request>,
     /// A connection executes one such request at a time.
-    by_connection: SortedMap<ConnectionId, u64>,
+    by_connection: BTreeMap<ConnectionId, u64>,
     /// The ends of the searches' waits.
-    deadlines: SortedSet<(Instant, u64)>,
+    deadlines: BTreeSet<(Instant, u64)>,
     last_request: u64,
     runnable: VecDeque<u64>,
     closed: Vec<(ConnectionId, ClosedBy)>,
@@ -99,9 +98,9 @@ impl ShareRequests {
             table: Table::new(ShareDefaults::new(layers)),
             memory: Memory::new(response_bytes, planted),
             dead_letters: DeadLetters::default(),
-            requests: SortedMap::new(),
-            by_connection: SortedMap::new(),
-            deadlines: SortedSet::new(),
+            requests: BTreeMap::new(),
+            by_connection: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
             last_request: 0,
             runnable: VecDeque::new(),
             closed: Vec::new(),

@@ -3,13 +3,14 @@
 //! Neither an acknowledgement nor a record reaches a member before a write that began after it is committed. The share coordinator
 //! rejects the writes of a leader once its successor has read the state, so a deposed leader confirms and delivers nothing.
 
+use std::collections::BTreeSet;
+
 use crate::{
     config::group_keys::OffsetReset,
     ids::{Epoch, Offset},
     planted::PlantedSet,
     replication::{Partition, SlotId, Tiers},
     share::{Progress, ShareKey, ShareSettings, StateOp, StateResult, UNSET, Window},
-    sorted::SortedSet,
     time::Instant,
 };
 
@@ -53,7 +54,7 @@ pub(super) struct SharePartition {
     waiting: Vec<Waiter>,
     writing: Option<Vec<Waiter>>,
     /// The fetches that look for records here, oldest first.
-    pub(super) fetches: SortedSet<u64>,
+    pub(super) fetches: BTreeSet<u64>,
     /// The fetch whose disk read is in flight. Others would read the same records.
     pub(super) reader: Option<u64>,
     /// The average size of a record in the last read.
@@ -80,7 +81,7 @@ impl SharePartition {
             is_dirty: false,
             waiting: Vec::new(),
             writing: None,
-            fetches: SortedSet::new(),
+            fetches: BTreeSet::new(),
             reader: None,
             record_bytes: RECORD_BYTES,
             batch_bytes: 0,

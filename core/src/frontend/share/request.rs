@@ -1,5 +1,7 @@
 //! A ShareFetch or ShareAcknowledge in progress, and its response.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{partition::Wait, search::Search, sessions::SessionKey};
 use crate::{
     frontend::{Call, Services, TopicRef, quotas::Quota},
@@ -12,7 +14,6 @@ use crate::{
         },
     },
     share::Acquired,
-    sorted::{SortedMap, SortedSet},
 };
 
 pub(super) type Failure = (ErrorCode, Option<&'static str>);
@@ -38,7 +39,7 @@ struct PartitionResult {
 /// The partitions of a response.
 #[derive(Debug, Default)]
 pub(super) struct Results {
-    partitions: SortedMap<TopicIdPartition, PartitionResult>,
+    partitions: BTreeMap<TopicIdPartition, PartitionResult>,
     /// The writes that it waits for.
     writes: usize,
 }
@@ -172,7 +173,7 @@ impl Request {
                 (error, message.map(KafkaString::from_static)),
             );
         }
-        let mut leaders = SortedSet::new();
+        let mut leaders = BTreeSet::new();
         let mut topics: Vec<fetched::ShareFetchableTopicResponse> = Vec::new();
         for (
             TopicIdPartition {

@@ -1,12 +1,13 @@
 //! Reserves the available records of the batches that a search has read.
 
+use std::collections::BTreeMap;
+
 use super::search::Visit;
 use crate::{
     batch::{BatchHeader, BatchIter},
     ids::Offset,
     log::AbortedTxn,
     share::{ShareSettings, Window},
-    sorted::SortedMap,
 };
 
 /// Reserves the available records of the batches in `bytes`, and returns the batches that have any.
@@ -47,7 +48,7 @@ pub(super) fn reserve<'a>(
 }
 
 /// The first offsets of the aborted transactions that a group skips, by producer and marker offset.
-pub(super) struct Aborted(SortedMap<(i64, Offset), Offset>);
+pub(super) struct Aborted(BTreeMap<(i64, Offset), Offset>);
 
 impl Aborted {
     pub(super) fn of(aborted: &[AbortedTxn], settings: &ShareSettings) -> Self {

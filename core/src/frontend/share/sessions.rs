@@ -1,11 +1,13 @@
 //! Share sessions: the partitions that each member fetches from this broker. A session ends with the connection that opened it.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::{
     ids::{ConnectionId, TopicIdPartition},
     protocol::ErrorCode,
-    sorted::{SortedMap, SortedSet},
 };
 
 pub(super) const OPENING_EPOCH: i32 = 0;
@@ -28,14 +30,14 @@ struct Session {
     connection: ConnectionId,
     /// It replaced another connection's session, perhaps by a late request. That one must not continue with these partitions.
     is_exclusive: bool,
-    partitions: SortedSet<TopicIdPartition>,
+    partitions: BTreeSet<TopicIdPartition>,
 }
 
 #[derive(Debug)]
 pub(super) struct Sessions {
     limit: usize,
-    by_key: SortedMap<SessionKey, Session>,
-    by_connection: SortedMap<ConnectionId, SortedSet<SessionKey>>,
+    by_key: BTreeMap<SessionKey, Session>,
+    by_connection: BTreeMap<ConnectionId, BTreeSet<SessionKey>>,
     partitions: usize,
     last_id: u64,
 }
@@ -44,8 +46,8 @@ impl Sessions {
     pub(super) const fn new(limit: usize) -> Self {
         Self {
             limit,
-            by_key: SortedMap::new(),
-            by_connection: SortedMap::new(),
+            by_key: BTreeMap::new(),
+            by_connection: BTreeMap::new(),
             partitions: 0,
             last_id: 0,
         }
@@ -95,7 +97,7 @@ impl Sessions {
             fetches: 0,
             connection,
             is_exclusive,
-            partitions: SortedSet::new(),
+            partitions: BTreeSet::new(),
         };
         self.by_key.insert(key.clone(), session);
         self.by_connection
@@ -153,9 +155,9 @@ impl Sessions {
     }
 
     /// Ends a session and returns its partitions.
-    pub(super) fn close(&mut self, key: &SessionKey) -> SortedSet<TopicIdPartition> {
+    pub(super) fn close(&mut self, key: &SessionKey) -> BTreeSet<TopicIdPartition> {
         let Some(session) = self.by_key.remove(key) else {
-            return SortedSet::new();
+            return BTreeSet::new();
         };
         let keys = self
             .by_connection

@@ -2,7 +2,10 @@
 //!
 //! Inputs only mark a partition as changed. [`Table::refresh`] then compares it with its replica, its locks and the clock.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use super::partition::{SharePartition, Waiter};
 use crate::{
@@ -17,7 +20,6 @@ use crate::{
     protocol::ErrorCode,
     replication::{Partition, SlotId, Tiers},
     share::{ShareDefaults, ShareKey, ShareSettings, StateOp},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -41,17 +43,17 @@ pub(super) enum Notice {
 pub(super) struct Table {
     defaults: ShareDefaults,
     /// An id is never used again, so a late result cannot reach a later load.
-    by_id: SortedMap<u64, SharePartition>,
-    ids: SortedMap<ShareKey, u64>,
-    by_slot: SortedSet<(SlotId, u64)>,
+    by_id: BTreeMap<u64, SharePartition>,
+    ids: BTreeMap<ShareKey, u64>,
+    by_slot: BTreeSet<(SlotId, u64)>,
     last_id: u64,
-    loading: SortedSet<u64>,
-    changed: SortedSet<u64>,
+    loading: BTreeSet<u64>,
+    changed: BTreeSet<u64>,
     /// Those that may have an operation for the share coordinator.
-    unsent: SortedSet<u64>,
+    unsent: BTreeSet<u64>,
     /// Those with quarantined records, by group.
-    quarantining: SortedSet<(Arc<str>, u64)>,
-    timers: SortedSet<(Instant, u64)>,
+    quarantining: BTreeSet<(Arc<str>, u64)>,
+    timers: BTreeSet<(Instant, u64)>,
     notices: VecDeque<Notice>,
 }
 
@@ -59,15 +61,15 @@ impl Table {
     pub(super) fn new(defaults: ShareDefaults) -> Self {
         Self {
             defaults,
-            by_id: SortedMap::new(),
-            ids: SortedMap::new(),
-            by_slot: SortedSet::new(),
+            by_id: BTreeMap::new(),
+            ids: BTreeMap::new(),
+            by_slot: BTreeSet::new(),
             last_id: 0,
-            loading: SortedSet::new(),
-            changed: SortedSet::new(),
-            unsent: SortedSet::new(),
-            quarantining: SortedSet::new(),
-            timers: SortedSet::new(),
+            loading: BTreeSet::new(),
+            changed: BTreeSet::new(),
+            unsent: BTreeSet::new(),
+            quarantining: BTreeSet::new(),
+            timers: BTreeSet::new(),
             notices: VecDeque::new(),
         }
     }

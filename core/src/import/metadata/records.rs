@@ -1,5 +1,7 @@
 //! Kafka's metadata records, and the state that they add up to.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::{
     acl::Acl,
     config::OverrideMap,
@@ -7,7 +9,6 @@ use crate::{
     coordinator::{CorruptRecord, Decoded, Reader},
     ids::{Epoch, NodeId, Uuid},
     security::Credential,
-    sorted::{SortedMap, SortedSet},
 };
 
 pub(super) const BEGIN_TRANSACTION: usize = 23;
@@ -83,7 +84,7 @@ const TYPES: &[(usize, usize, Replay)] = &[
 #[derive(Clone, Debug)]
 pub(in crate::import) struct Topic {
     pub(in crate::import) name: String,
-    pub(in crate::import) partitions: SortedMap<i32, Partition>,
+    pub(in crate::import) partitions: BTreeMap<i32, Partition>,
 }
 
 #[derive(Clone, Debug)]
@@ -105,19 +106,19 @@ pub(in crate::import) struct State {
     pub(super) now_ms: i64,
     /// The highest `metadata.version` of the release that ran last. The cluster's own may be lower.
     pub(super) release_level: i16,
-    pub(super) features: SortedMap<String, i16>,
+    pub(super) features: BTreeMap<String, i16>,
     /// Each with the number of its log directories, if Kafka records them.
-    pub(super) brokers: SortedMap<NodeId, usize>,
-    pub(in crate::import) topics: SortedMap<Uuid, Topic>,
+    pub(super) brokers: BTreeMap<NodeId, usize>,
+    pub(in crate::import) topics: BTreeMap<Uuid, Topic>,
     /// The names of the topics that were deleted after the snapshot.
-    pub(in crate::import) removed_topics: SortedSet<String>,
+    pub(in crate::import) removed_topics: BTreeSet<String>,
     /// By resource type and name.
-    pub(super) configs: SortedMap<(i8, String), OverrideMap>,
-    pub(super) acls: SortedMap<Uuid, Acl<'static>>,
+    pub(super) configs: BTreeMap<(i8, String), OverrideMap>,
+    pub(super) acls: BTreeMap<Uuid, Acl<'static>>,
     /// By user and mechanism.
-    pub(super) credentials: SortedMap<(String, i8), Credential>,
-    pub(super) quotas: SortedMap<(Entity, String), f64>,
-    pub(super) tokens: SortedSet<String>,
+    pub(super) credentials: BTreeMap<(String, i8), Credential>,
+    pub(super) quotas: BTreeMap<(Entity, String), f64>,
+    pub(super) tokens: BTreeSet<String>,
     pub(super) next_producer_id: i64,
     pub(super) needs_zookeeper: bool,
 }
@@ -177,7 +178,7 @@ impl State {
     fn add_topic(&mut self, record: &mut Reader<'_>, _: usize) -> Decoded<()> {
         let topic = Topic {
             name: record.str()?.to_owned(),
-            partitions: SortedMap::new(),
+            partitions: BTreeMap::new(),
         };
         self.topics.insert(Uuid(record.fixed()?), topic);
         Ok(())
@@ -258,7 +259,7 @@ impl State {
     }
 
     fn set_quota(&mut self, record: &mut Reader<'_>, _: usize) -> Decoded<()> {
-        let entity: SortedSet<(String, Option<String>)> = record.array(|part| {
+        let entity: BTreeSet<(String, Option<String>)> = record.array(|part| {
             let (kind, name) = (part.str()?.to_owned(), part.nullable_str()?);
             part.end().map(|()| (kind, name.map(str::to_owned)))
         })?;

@@ -1,6 +1,6 @@
 //! Decides which records a cleaner pass retains.
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use super::offset_map::OffsetMap;
 use crate::{
@@ -9,7 +9,6 @@ use crate::{
     ids::Offset,
     log::{Log, RECORDS_BYTES_MAX, scan::BatchMetadata},
     planted::Planted,
-    sorted::SortedSet,
     time::Timestamp,
 };
 
@@ -32,7 +31,7 @@ pub(super) struct Filter {
     delete_retention_ms: i64,
     expiry_time: Timestamp,
     /// Producers with a retained batch since their last marker.
-    open_transactions: SortedSet<i64>,
+    open_transactions: BTreeSet<i64>,
     /// A batch could not be rewritten. It may hold any key, so later tombstones must be retained.
     saw_undecodable_batch: bool,
     horizon: Option<i64>,
@@ -53,7 +52,7 @@ impl Filter {
             dirty,
             delete_retention_ms,
             expiry_time,
-            open_transactions: SortedSet::new(),
+            open_transactions: BTreeSet::new(),
             saw_undecodable_batch: false,
             horizon: None,
             removal_offset: 0,

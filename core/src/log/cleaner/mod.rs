@@ -29,7 +29,7 @@ use super::{Log, LogContext, env::Pending, read::Next, segment::Segment, side_fi
 use crate::{
     batch::NO_LEADER_EPOCH,
     capacity::Capacity,
-    config,
+    config::LogConfig,
     deadline::earliest,
     ids::Offset,
     storage::{Completion, FileId, FileOp, FilePath, OpId},
@@ -108,12 +108,15 @@ impl Log {
     pub(crate) fn compact(
         &mut self,
         cx: &mut LogContext<'_>,
-        config: &config::LogConfig,
+        config: &LogConfig,
         high_watermark: Offset,
         budget: PassBudget,
         secret: impl FnOnce() -> [u8; 16],
     ) {
-        if !self.config().compact || !self.is_appendable() || !self.cleaner().is_idle() {
+        if !self.config().cleanup_policy.compact
+            || !self.is_appendable()
+            || !self.cleaner().is_idle()
+        {
             return;
         }
         let now_ms = budget.expiry_time.as_millis();
@@ -193,7 +196,7 @@ impl Log {
     }
 
     pub(crate) fn may_have_gaps(&self) -> bool {
-        self.config().compact || self.cleaner().checkpoint.exists()
+        self.config().cleanup_policy.compact || self.cleaner().checkpoint.exists()
     }
 
     /// Records on disk that the log may have offset gaps; returns whether that is durable yet.

@@ -3,7 +3,7 @@
 //! The order matters. A tombstone or marker is removed only after the swaps that removed its records are durable.
 //! Segment indexes stay valid during a pass, because deletion waits for it and truncation cancels it.
 
-use std::{ops::Range, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use bytes::Bytes;
 
@@ -25,7 +25,6 @@ use crate::{
         segment::FileKind,
         side_files::Failure,
     },
-    sorted::SortedMap,
     storage::{
         Completion, FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, FilePath, OpId, OpResult,
     },
@@ -77,7 +76,7 @@ pub(super) struct Pass {
     read_bytes_min: u32,
     chunk: Option<Bytes>,
     steps: Steps,
-    in_flight: SortedMap<OpId, FileOp>,
+    in_flight: BTreeMap<OpId, FileOp>,
     /// An fsync of the unfinished output, during which the copy continues.
     overlapped: Option<OpId>,
     paused_until: Option<Instant>,
@@ -107,7 +106,7 @@ impl Pass {
             read_bytes_min: 0,
             chunk: None,
             steps: Steps::new(),
-            in_flight: SortedMap::new(),
+            in_flight: BTreeMap::new(),
             overlapped: None,
             paused_until: None,
             is_cancelled: false,
@@ -200,7 +199,8 @@ impl Pass {
         cx: &mut LogContext<'_>,
     ) -> Result<Status, Failure> {
         // The aborted transactions are incomplete while the producer state reloads.
-        self.is_cancelled |= !log.config().compact || log.producer_state().is_loading();
+        self.is_cancelled |=
+            !log.config().cleanup_policy.compact || log.producer_state().is_loading();
         while !self.is_blocked() {
             self.paused_until.take_if(|until| *until <= cx.now.instant);
             if self.paused_until.is_some() {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::checkpoint::Progress;
 use crate::{
     capacity::Capacity,
-    config,
+    config::LogConfig,
     ids::Offset,
     log::{Log, memory_index::relative, segment::Segment},
 };
@@ -23,7 +23,7 @@ pub(super) fn first_dirty(log: &Log) -> Offset {
 }
 
 /// Returns whether a segment may hold a record older than `max.compaction.lag.ms`.
-pub(super) fn is_overdue(segment: &Segment, config: &config::LogConfig, now_ms: i64) -> bool {
+pub(super) fn is_overdue(segment: &Segment, config: &LogConfig, now_ms: i64) -> bool {
     let created = segment.created.as_millis();
     let oldest = match segment.first_timestamp {
         Some(first) if first >= 0 => first.min(created),
@@ -37,7 +37,7 @@ pub(super) fn is_overdue(segment: &Segment, config: &config::LogConfig, now_ms: 
 /// Returns the dirty offsets if a pass is due. The range may be empty when only tombstones have expired.
 pub(super) fn dirty_range(
     log: &Log,
-    config: &config::LogConfig,
+    config: &LogConfig,
     stable: Offset,
     now_ms: i64,
 ) -> Option<Range<Offset>> {

@@ -8,6 +8,8 @@
 //! | Aborted transactions below the log start | They go with their segment |
 //! | The start of an aborted transaction, or all of it | Compaction removes its batches before its marker |
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::{
@@ -23,7 +25,6 @@ use crate::{
     log::{Log, segment::parse_name},
     planted::PlantedSet,
     replay_check::{Files, StoredState},
-    sorted::SortedSet,
 };
 
 struct Replayed {
@@ -31,7 +32,7 @@ struct Replayed {
     aborted: AbortedIndex,
     /// Where the replay began, and the producer and the offset of each batch since.
     from: Offset,
-    batches: SortedSet<(i64, Offset)>,
+    batches: BTreeSet<(i64, Offset)>,
 }
 
 impl Log {
@@ -127,7 +128,7 @@ impl Log {
         }
 
         let from = latest.unwrap_or_else(|| first_segment.max(first_batch));
-        let mut batches = SortedSet::new();
+        let mut batches = BTreeSet::new();
         for batch in self.stored_batches(files, from)? {
             let header = BatchHeader::read(&batch).ok()?;
             if !is_tracked(header) {

@@ -1,5 +1,7 @@
 //! Writes and removes the producer files of a partition directory, one operation at a time.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 
 use super::{
@@ -12,7 +14,6 @@ use crate::{
         segment::{Segment, parse_name},
         side_files::{Failure, Io, Written},
     },
-    sorted::{SortedMap, SortedSet},
     storage::{AtomicFile, Completion, DirEntry, FaultKind, FileId, FileOp, FilePath, OpId},
 };
 
@@ -51,15 +52,15 @@ pub(super) struct SnapshotStore {
     marker: Option<Offset>,
     /// The disk was full; the marker is retried at the next checkpoint.
     marker_failed: bool,
-    snapshots: SortedSet<Offset>,
+    snapshots: BTreeSet<Offset>,
     /// The next snapshot. It waits until the log is written up to its offset.
     queued: Option<(Offset, Bytes)>,
     /// The index files that must be durable before the queued snapshot.
     queued_indexes: Vec<(Digest, Bytes)>,
     /// The index files on disk, with their content if it is known.
-    indexes: SortedMap<Offset, Option<Digest>>,
+    indexes: BTreeMap<Offset, Option<Digest>>,
     indexes_to_remove: Vec<Offset>,
-    to_remove: SortedSet<Offset>,
+    to_remove: BTreeSet<Offset>,
     needs_dir_sync: bool,
     task: Option<Box<Task>>,
 }

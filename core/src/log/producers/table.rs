@@ -1,5 +1,7 @@
 //! The epoch, the open transaction and the last five batches of each producer of a partition.
 
+use std::collections::BTreeMap;
+
 use super::{aborted::AbortedTxn, unstable::Unstable};
 use crate::{
     batch::{BatchHeader, Marker, NO_PRODUCER_EPOCH, NO_SEQUENCE, increment_sequence},
@@ -7,7 +9,6 @@ use crate::{
     log::mirroring::CUTOVER_MARKER,
     planted::{Planted, PlantedSet},
     protocol::{ErrorCode, messages::write_txn_markers_request::WritableTxnMarker},
-    sorted::SortedMap,
 };
 
 /// Batches cached per producer. Clients have at most this many in flight.
@@ -115,7 +116,7 @@ pub(crate) enum SequenceError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerTable {
     /// Boxed, because most partitions have few producers and the map allocates spare slots.
-    entries: SortedMap<i64, Box<ProducerEntry>>,
+    entries: BTreeMap<i64, Box<ProducerEntry>>,
     pub(super) unstable: Unstable,
     /// The highest [`ProducerEntry::marker_offset`] of the producers that were expired or evicted.
     forgotten_marker: Option<Offset>,

@@ -1,8 +1,8 @@
 //! The transactions that hold back the last stable offset.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
-use crate::{ids::Offset, sorted::SortedSet};
+use crate::ids::Offset;
 
 /// A transaction marker that may still be at or above the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) struct Unreplicated {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Unstable {
     /// The first offset of each transaction without a marker.
-    pub(super) open: SortedSet<Offset>,
+    pub(super) open: BTreeSet<Offset>,
     /// In offset order.
     pub(super) unreplicated: VecDeque<Unreplicated>,
 }

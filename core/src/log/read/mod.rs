@@ -16,7 +16,7 @@ mod walk;
 
 pub(super) use lookup::search_batch;
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 
@@ -52,7 +52,6 @@ use crate::{
     event::OfflineReason,
     ids::Offset,
     planted::PlantedSet,
-    sorted::SortedMap,
     storage::{FileOp, OpResult, StorageFault, WriteData},
     time::Instant,
 };
@@ -62,7 +61,7 @@ use crate::{
 /// Invariant: each job has a read in flight or waits for an index rebuild.
 #[derive(Debug, Default)]
 pub(super) struct Reader {
-    jobs: SortedMap<u64, Job>,
+    jobs: BTreeMap<u64, Job>,
     next_job: u64,
     tail_index: TailIndex,
     tail_cache: TailCache,

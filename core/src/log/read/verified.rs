@@ -3,6 +3,8 @@
 //! They are trusted as long as the [newest writes](super::recent), and for the same reason: they are still in the page cache.
 //! A new change stamp ends that trust, because the write may come from another process.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::{
@@ -17,7 +19,6 @@ use crate::{
     ids::Offset,
     log::segment::FileKind,
     planted::PlantedSet,
-    sorted::SortedMap,
     storage::{FileOp, StorageFault},
     time::Instant,
 };
@@ -29,7 +30,7 @@ pub(super) type Stamp = [u8; 8];
 struct Period {
     began: Instant,
     /// By the offset that follows them. Those of different fetches may overlap.
-    spans: SortedMap<Offset, (Span, Stamp)>,
+    spans: BTreeMap<Offset, (Span, Stamp)>,
 }
 
 impl Period {
@@ -52,7 +53,7 @@ impl VerifiedRanges {
             self.0.drain(..self.0.len().saturating_sub(1));
             self.0.push(Period {
                 began: now,
-                spans: SortedMap::new(),
+                spans: BTreeMap::new(),
             });
         }
         let period = self.0.last_mut().expect("one was just begun");

@@ -38,7 +38,8 @@ impl Recovery {
         } else {
             self.hint.log_start
         };
-        let needs_start = env.config.compact || self.hint.shared_name && !is_unverified;
+        let needs_start =
+            env.config.cleanup_policy.compact || self.hint.shared_name && !is_unverified;
         self.plan = plan(&self.reads.listing, start, needs_start);
         // These indexes are the evidence of a lost segment, so they stay until the log is known to be whole.
         self.plan.orphans.retain(|base| *base < self.flushed);

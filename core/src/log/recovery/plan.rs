@@ -1,8 +1,9 @@
 //! Sorts a directory listing into segments and the stale files of interrupted operations.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::{
     ids::Offset,
-    sorted::{SortedMap, SortedSet, StableSort},
     storage::{DirEntry, EntryKind},
 };
 
@@ -54,8 +55,8 @@ struct Files {
 /// only loses segments below `log_start`, which is durable before any deletion.
 pub(super) fn plan(entries: &[DirEntry], log_start: Offset, mut is_compacted: bool) -> Plan {
     let mut plan = Plan::default();
-    let mut found: SortedMap<Offset, Files> = SortedMap::new();
-    let mut deleted: SortedSet<Offset> = SortedSet::new();
+    let mut found: BTreeMap<Offset, Files> = BTreeMap::new();
+    let mut deleted: BTreeSet<Offset> = BTreeSet::new();
     for entry in entries {
         let EntryKind::File { len } = entry.kind else {
             continue;
@@ -104,8 +105,8 @@ pub(super) fn plan(entries: &[DirEntry], log_start: Offset, mut is_compacted: bo
             Some(_) | None => plan.remove_first.extend(files.names(base)),
         }
     }
-    plan.remove_first.stable_sort();
-    plan.remove_last.stable_sort();
+    plan.remove_first.sort();
+    plan.remove_last.sort();
     plan
 }
 

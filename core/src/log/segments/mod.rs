@@ -4,7 +4,10 @@ mod deletion;
 mod files;
 mod indexes;
 
-use std::ops::{Deref, Range};
+use std::{
+    collections::BTreeMap,
+    ops::{Deref, Range},
+};
 
 pub use self::deletion::set_aside_name;
 pub(super) use self::{
@@ -26,7 +29,6 @@ use crate::{
     event::Event,
     fnv::Fnv,
     ids::{Offset, TopicPartition},
-    sorted::SortedMap,
     storage::{FileOp, FilePath, WriteData},
 };
 use deletion::Deletion;
@@ -40,7 +42,7 @@ pub(super) struct Segments {
     start: Offset,
     /// Sealed segments whose rebuilt indexes are still in memory.
     rebuilt: Vec<Offset>,
-    deletions: SortedMap<u64, Deletion>,
+    deletions: BTreeMap<u64, Deletion>,
     next_deletion: u64,
 }
 
@@ -76,7 +78,7 @@ impl Segments {
             list: Vec::with_capacity(1),
             start,
             rebuilt: Vec::new(),
-            deletions: SortedMap::new(),
+            deletions: BTreeMap::new(),
             next_deletion: 0,
         }
     }

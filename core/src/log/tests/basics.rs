@@ -2,6 +2,7 @@
 
 use crate::{
     batch::CompressionType,
+    config::LogConfig,
     ids::Epoch,
     log::{AppendError, LogEvent, OpenHint, ReadError, ReadRequest},
     storage::Part,
@@ -45,10 +46,10 @@ fn appended_batches_are_read_without_a_read_operation() {
 
 #[test]
 fn recent_batches_of_the_active_segment_are_read_as_file_ranges() {
-    let config = crate::log::LogConfig {
+    let config = LogConfig {
         segment_bytes: 40_000,
         index_interval_bytes: 300,
-        ..crate::log::LogConfig::default()
+        ..LogConfig::default()
     };
     let mut host = Host::new(config, fresh());
     host.open();
@@ -87,7 +88,7 @@ fn recent_batches_of_the_active_segment_are_read_as_file_ranges() {
 
 #[test]
 fn clean_start_with_a_stale_recovery_point_finds_the_log_end() {
-    let config = crate::log::LogConfig::default();
+    let config = LogConfig::default();
     let mut host = Host::new(config.clone(), fresh());
     host.open();
     host.run();
@@ -109,7 +110,7 @@ fn clean_start_with_a_stale_recovery_point_finds_the_log_end() {
 
 #[test]
 fn jitter_above_segment_ms_does_not_roll_at_each_batch() {
-    let config = crate::log::LogConfig {
+    let config = LogConfig {
         segment_ms: 1_000,
         segment_jitter_ms: 86_400_000,
         ..small_config()
@@ -268,7 +269,7 @@ fn truncatable_records_are_never_read_as_a_file_range() {
         .flat_map(|it| [(it, small_config().segment_bytes), (it, 1 << 20)])
     {
         let mut host = Host::new(
-            crate::log::LogConfig {
+            LogConfig {
                 segment_bytes,
                 ..small_config()
             },
@@ -400,9 +401,9 @@ fn directory_of_another_topic_is_not_opened() {
 #[test]
 fn old_segment_rolls_by_time() {
     let mut host = Host::new(
-        crate::log::LogConfig {
+        LogConfig {
             segment_ms: 50,
-            ..crate::log::LogConfig::default()
+            ..LogConfig::default()
         },
         fresh(),
     );

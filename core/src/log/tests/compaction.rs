@@ -13,10 +13,10 @@ use crate::{
         Batch, BatchBuilder, BatchHeader, BatchIter, Compression, CompressionType, Marker,
         NewRecord, ProducerState, Record, RecordHeader, Records,
     },
-    config,
+    config::LogConfig,
     event::StartReason,
     ids::{Epoch, Offset},
-    log::{AppendBatch, LogConfig, LogEvent, LookupTarget, OpenHint, PassBudget, Removals},
+    log::{AppendBatch, LogEvent, LookupTarget, OpenHint, PassBudget, Removals},
     storage::{FaultKind, FileId, FileOp},
     time::Timestamp,
 };
@@ -32,8 +32,10 @@ pub(super) const DAY_MS: i64 = 86_400_000;
 
 pub(super) fn compacted() -> LogConfig {
     LogConfig {
-        compact: true,
-        delete: false,
+        cleanup_policy: crate::config::CleanupPolicy {
+            compact: true,
+            delete: false,
+        },
         ..small_config()
     }
 }
@@ -125,13 +127,13 @@ fn live(rows: &[Row]) -> Vec<Row> {
         .collect()
 }
 
-fn short_max_lag() -> config::LogConfig {
-    let mut config = config::LogConfig::default();
+fn short_max_lag() -> LogConfig {
+    let mut config = LogConfig::default();
     config.max_compaction_lag_ms = 2000;
     config
 }
 
-fn start(host: &mut Host, config: &config::LogConfig, high_watermark: Offset, map_bytes: usize) {
+fn start(host: &mut Host, config: &LogConfig, high_watermark: Offset, map_bytes: usize) {
     let budget = PassBudget {
         bytes: map_bytes,
         load_ppm: 900_000,
@@ -154,7 +156,7 @@ fn finish(host: &mut Host) -> bool {
 }
 
 /// The first check rolls the active segment, and the second cleans it.
-fn clean_with(host: &mut Host, config: &config::LogConfig, high_watermark: Offset) -> bool {
+fn clean_with(host: &mut Host, config: &LogConfig, high_watermark: Offset) -> bool {
     (0..2).all(|_| {
         start(host, config, high_watermark, 4096);
         finish(host)
@@ -354,7 +356,7 @@ fn pass_respects_high_watermark_minimum_lag_and_dirty_ratio() {
         .collect();
     let cleaned_below =
         |end: Offset| [&latest(&all[..end as usize]), &all[end as usize..]].concat();
-    let mut config = config::LogConfig::default();
+    let mut config = LogConfig::default();
     clean_with(&mut host, &config, bases[2] - 1);
     assert_eq!(rows(&mut host), cleaned_below(bases[1]));
     config.min_cleanable_dirty_ppm = 990_000;
@@ -383,7 +385,7 @@ fn min_lag_of_records_without_timestamps_counts_from_the_last_write() {
         write(&mut host);
     }
     let (end, size) = (host.log.end(), host.log.segments()[0].size);
-    let mut config = config::LogConfig::default();
+    let mut config = LogConfig::default();
     config.min_compaction_lag_ms = 4_000;
     clean_with(&mut host, &config, end);
     assert_eq!(host.log.segments()[0].size, size);
@@ -747,7 +749,7 @@ fn flipped_bit_in_a_time_index_does_not_extend_the_min_lag() {
     disk.tamper(&path, |index| super::trimming::postdate_last_entry(index));
     let mut host = Host::opened(disk, compacted(), hint);
     host.now = now;
-    let mut config = config::LogConfig::default();
+    let mut config = LogConfig::default();
     config.min_compaction_lag_ms = 1;
     let end = host.log.end();
     (0..3).for_each(|_| assert!(clean_with(&mut host, &config, end)));

@@ -1,8 +1,9 @@
 //! After corruption of any byte, the log repairs itself or goes offline naming the file. It never serves wrong bytes.
 
 use crate::{
+    config::LogConfig,
     event::{Event, OfflineReason},
-    log::{LogConfig, LogEvent, LookupTarget, OpenHint},
+    log::{LogEvent, LookupTarget, OpenHint},
     storage::{FaultKind, FileOp},
 };
 

@@ -2,6 +2,7 @@
 
 use crate::{
     batch::CompressionType,
+    config::LogConfig,
     event::StartReason,
     ids::Offset,
     log::{LogEvent, OpenHint},
@@ -260,9 +261,9 @@ fn recovered_log_accepts_appends() {
 
 #[test]
 fn recovery_reads_only_past_the_recovery_point() {
-    let config = crate::log::LogConfig {
+    let config = LogConfig {
         index_interval_bytes: 100,
-        ..crate::log::LogConfig::default()
+        ..LogConfig::default()
     };
     let mut host = Host::new(config.clone(), fresh());
     host.open();

@@ -1,9 +1,10 @@
 //! Failed storage operations.
 
 use crate::{
+    config::LogConfig,
     event::{Event, OfflineReason},
     ids::Offset,
-    log::{AppendError, LogConfig, LogEvent, segment::parse_name},
+    log::{AppendError, LogEvent, segment::parse_name},
     storage::{FaultKind, FileOp},
 };
 

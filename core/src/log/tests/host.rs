@@ -7,11 +7,12 @@ use bytes::Bytes;
 
 use crate::{
     batch::{BatchBuilder, Compression, CompressionType, NewRecord},
+    config::LogConfig,
     ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
-        AppendBatch, AppendError, Appended, FetchSlice, FlushSet, FoundOffset, Log, LogConfig,
-        LogContext, LogEvent, LookupOutcome, LookupTarget, OpenHint, PendingFlush, ReadError,
-        ReadId, ReadOutcome, ReadRequest,
+        AppendBatch, AppendError, Appended, FetchSlice, FlushSet, FoundOffset, Log, LogContext,
+        LogEvent, LookupOutcome, LookupTarget, OpenHint, PendingFlush, ReadError, ReadId,
+        ReadOutcome, ReadRequest,
     },
     planted::PlantedSet,
     storage::{

@@ -6,8 +6,9 @@ use super::{
 };
 use crate::{
     batch::CompressionType,
+    config::LogConfig,
     ids::Epoch,
-    log::{AppendBatch, LogConfig, LookupTarget, OpenHint},
+    log::{AppendBatch, LookupTarget, OpenHint},
 };
 
 const SEGMENTS: i64 = 100;

@@ -6,9 +6,10 @@ use super::{
     host::{Host, TOPIC_ID, batch, dir, fresh, small_config},
 };
 use crate::{
+    config::LogConfig,
     event::{OfflineReason, StartReason},
     ids::Offset,
-    log::{LogConfig, LogEvent, OpenHint},
+    log::{LogEvent, OpenHint},
     time::Timestamp,
 };
 
@@ -114,7 +115,7 @@ fn segment_that_was_read_before_does_not_lead_a_reader_past_the_gap() {
 fn retention_does_not_move_the_log_start_past_a_missing_segment() {
     let (disk, hint, bases) = stop(starting_at_five());
     let config = LogConfig {
-        retention_ms: 0,
+        retention_ms: Some(0),
         ..small_config()
     };
     // Only the first segment has expired.

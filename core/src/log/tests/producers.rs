@@ -7,9 +7,10 @@ use super::{
     host::{Host, batch, dir, fresh, small_config},
 };
 use crate::{
+    config::LogConfig,
     event::{Event, StartReason},
     ids::Offset,
-    log::{LogConfig, LogEvent, OpenHint, sequenced_batch},
+    log::{LogEvent, OpenHint, sequenced_batch},
     storage::{FaultKind, FileOp},
 };
 

@@ -6,11 +6,9 @@ use bytes::Bytes;
 
 use crate::{
     batch::{BatchBuilder, Compression, NewRecord},
+    config::LogConfig,
     ids::Offset,
-    log::{
-        FetchSlice, Log, LogConfig, LogContext, LogEvent, OpenHint, ReadId, ReadOutcome,
-        ReadRequest,
-    },
+    log::{FetchSlice, Log, LogContext, LogEvent, OpenHint, ReadId, ReadOutcome, ReadRequest},
     planted::PlantedSet,
     storage::{
         Completion, DirEntry, EntryKind, FaultKind, FileId, FileOp, OpResult, Owner, Part,

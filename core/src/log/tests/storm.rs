@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use crate::{
     batch::CompressionType,
+    config::LogConfig,
     event::StartReason,
     ids::{Epoch, Offset},
-    log::scan::BatchMetadata,
-    log::{AppendBatch, AppendError, LogConfig, LogEvent, LookupTarget, OpenHint, ReadRequest},
+    log::{
+        AppendBatch, AppendError, LogEvent, LookupTarget, OpenHint, ReadRequest,
+        scan::BatchMetadata,
+    },
     storage::{FaultKind, FileOp},
     time::Timestamp,
 };

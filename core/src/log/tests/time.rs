@@ -2,8 +2,9 @@
 
 use crate::{
     batch::CompressionType,
+    config::LogConfig,
     event::StartReason,
-    log::{FoundOffset, LogConfig, LogEvent, LookupOutcome, LookupTarget, ReadId},
+    log::{FoundOffset, LogEvent, LookupOutcome, LookupTarget, ReadId},
 };
 
 use super::{

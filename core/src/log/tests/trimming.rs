@@ -2,9 +2,10 @@
 
 use crate::{
     batch::CompressionType,
+    config::LogConfig,
     event::{Event, StartReason},
     ids::{Epoch, Offset},
-    log::{AppendBatch, LogConfig, LogEvent, OpenHint},
+    log::{AppendBatch, LogEvent, OpenHint},
     storage::{FaultKind, FileOp},
     time::Timestamp,
 };
@@ -56,7 +57,7 @@ fn deleted_names(host: &Host) -> usize {
 #[test]
 fn size_retention_keeps_at_least_the_configured_bytes() {
     let config = LogConfig {
-        retention_bytes: 1500,
+        retention_bytes: Some(1500),
         ..small_config()
     };
     let mut host = filled(config, 40);
@@ -79,7 +80,7 @@ fn size_retention_keeps_at_least_the_configured_bytes() {
 #[test]
 fn time_retention_deletes_even_the_active_segment_and_keeps_the_end() {
     let config = LogConfig {
-        retention_ms: 100,
+        retention_ms: Some(100),
         ..small_config()
     };
     let mut host = filled(config.clone(), 40);
@@ -107,7 +108,7 @@ fn time_retention_deletes_even_the_active_segment_and_keeps_the_end() {
 #[test]
 fn retention_applies_to_segments_from_before_a_restart() {
     let config = LogConfig {
-        retention_ms: 30,
+        retention_ms: Some(30),
         ..small_config()
     };
     let host = filled(config.clone(), 40);
@@ -121,7 +122,7 @@ fn retention_applies_to_segments_from_before_a_restart() {
 #[test]
 fn future_timestamp_is_reported_and_blocks_retention() {
     let config = LogConfig {
-        retention_ms: 10,
+        retention_ms: Some(10),
         ..small_config()
     };
     let mut host = Host::new(config, fresh());
@@ -151,7 +152,7 @@ fn future_timestamp_is_reported_and_blocks_retention() {
 #[test]
 fn high_watermark_holds_retention_back() {
     let config = LogConfig {
-        retention_ms: 0,
+        retention_ms: Some(0),
         ..small_config()
     };
     let mut host = filled(config, 40);
@@ -518,7 +519,7 @@ fn truncation_of_the_active_segment_shortens_its_index_durably_without_a_rebuild
 #[test]
 fn flipped_bit_in_a_time_index_does_not_stop_retention() {
     let config = LogConfig {
-        retention_ms: 10,
+        retention_ms: Some(10),
         ..small_config()
     };
     let (mut disk, hint) = filled(config.clone(), 20).stop();
@@ -535,7 +536,7 @@ fn flipped_bit_in_a_time_index_does_not_stop_retention() {
 #[test]
 fn future_timestamp_of_an_unreadable_batch_still_blocks_retention() {
     let config = LogConfig {
-        retention_ms: 10,
+        retention_ms: Some(10),
         ..small_config()
     };
     let mut host = filled(config.clone(), 0);

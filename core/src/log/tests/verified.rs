@@ -4,11 +4,7 @@ use super::{
     disk::{Disk, Draw},
     host::{Host, batch_of, dir, fresh},
 };
-use crate::{
-    batch::CompressionType,
-    ids::Offset,
-    log::{LogConfig, ReadRequest},
-};
+use crate::{batch::CompressionType, config::LogConfig, ids::Offset, log::ReadRequest};
 
 const SEGMENT: &str = "00000000000000000000.log";
 

@@ -6,7 +6,8 @@ use super::{
 };
 use crate::{
     batch::CompressionType,
-    log::{LogConfig, LogEvent, OpenHint},
+    config::LogConfig,
+    log::{LogEvent, OpenHint},
     time::Timestamp,
 };
 
@@ -14,7 +15,7 @@ fn open_at(disk: Disk, hint: OpenHint, now_ms: i64) -> Host {
     let mut host = Host::on(
         disk,
         LogConfig {
-            retention_ms: 6_000,
+            retention_ms: Some(6_000),
             segment_bytes: 200,
             ..LogConfig::default()
         },

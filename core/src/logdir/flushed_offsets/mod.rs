@@ -20,7 +20,10 @@ mod rewrite;
 #[cfg(test)]
 mod tests;
 
-use std::ops::RangeInclusive;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
 
 use bytes::Bytes;
 
@@ -31,7 +34,6 @@ use crate::{
     deadline::earliest,
     ids::{Offset, TopicIdPartition, Uuid},
     index_set::IndexSet,
-    sorted::{SortedMap, SortedSet},
     storage::{
         Completion, FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, FilePath, Generation, OpId,
         Owner, StorageFault, StorageQueue, SyncTarget, WriteData,
@@ -54,8 +56,8 @@ pub struct FlushedOffsets {
     path: FilePath,
     file: Handle,
     lines: Vec<Option<(TopicIdPartition, Offset)>>,
-    line_indexes: SortedMap<TopicIdPartition, usize>,
-    free: SortedSet<usize>,
+    line_indexes: BTreeMap<TopicIdPartition, usize>,
+    free: BTreeSet<usize>,
     /// Lines that the file does not have yet.
     dirty: IndexSet,
     /// Writes in flight, each with its first and last line.
@@ -66,7 +68,7 @@ pub struct FlushedOffsets {
     /// The file's directory entry may not be durable.
     is_new: bool,
     /// Offsets that are being lowered, by line.
-    lowering: SortedMap<usize, Lowering>,
+    lowering: BTreeMap<usize, Lowering>,
     lowered: Vec<TopicIdPartition>,
 }
 
@@ -95,15 +97,15 @@ impl FlushedOffsets {
             path: root.join(SYNCED_MARKS),
             file: Handle::Closed,
             lines: Vec::new(),
-            line_indexes: SortedMap::new(),
-            free: SortedSet::new(),
+            line_indexes: BTreeMap::new(),
+            free: BTreeSet::new(),
             dirty: IndexSet::default(),
             writing: Vec::new(),
             retry_at: None,
             sync_at: None,
             syncing: None,
             is_new: true,
-            lowering: SortedMap::new(),
+            lowering: BTreeMap::new(),
             lowered: Vec::new(),
         }
     }
@@ -141,7 +143,7 @@ impl FlushedOffsets {
 
     /// Removes the entries of deleted topics.
     pub fn retain(&mut self, is_there: impl Fn(Uuid) -> bool) {
-        let topics: SortedSet<Uuid> = self
+        let topics: BTreeSet<Uuid> = self
             .line_indexes
             .keys()
             .map(|TopicIdPartition { topic_id, .. }| *topic_id)
@@ -155,7 +157,7 @@ impl FlushedOffsets {
     pub fn forget(&mut self, topic_id: Uuid) {
         let logs = self.line_indexes.range(TopicIdPartition::all_of(topic_id));
         let logs: Vec<(TopicIdPartition, usize)> = logs.map(|(log, at)| (*log, *at)).collect();
-        let mut forgotten = SortedSet::new();
+        let mut forgotten = BTreeSet::new();
         for (log, at) in logs {
             self.line_indexes.remove(&log);
             self.lines[at] = None;
@@ -205,11 +207,10 @@ impl FlushedOffsets {
         !self.lowered.is_empty()
     }
 
-    /// Takes the logs, by topic id and partition, whose lowered offsets are durable.
-    pub fn take_lowered(&mut self) -> Vec<(Uuid, i32)> {
+    /// Takes the logs whose lowered offsets are durable.
+    pub fn take_lowered(&mut self) -> Vec<TopicIdPartition> {
         std::mem::take(&mut self.lowered)
             .into_iter()
-            .map(Into::into)
             .collect()
     }
 

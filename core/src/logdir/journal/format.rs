@@ -18,7 +18,6 @@ use crate::{
     ids::{Offset, Uuid},
     log::JournalEntry,
     logdir::names,
-    sorted::StableSort,
 };
 
 /// A record never shares a page with another, so writing it reads nothing and cannot tear a durable record.
@@ -151,7 +150,7 @@ pub(super) fn parse(file: &Bytes) -> Contents {
         });
         records.extend(record);
     }
-    records.stable_sort_by_key(|(sequence, _)| *sequence);
+    records.sort_by_key(|(sequence, _)| *sequence);
     let mut contents = Contents::default();
     for (index, (sequence, mut entries)) in (0..).zip(records) {
         contents.is_corrupt |= sequence - header.first != index;

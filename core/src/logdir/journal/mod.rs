@@ -14,7 +14,11 @@ mod ring;
 #[cfg(test)]
 mod tests;
 
-use std::{mem::take, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+    ops::Range,
+};
 
 pub use self::replay::{JournalReplay, Replayed};
 use self::{
@@ -28,7 +32,6 @@ use crate::{
     ids::Offset,
     log::JournalEntry,
     planted::{Planted, PlantedSet},
-    sorted::{SortedMap, SortedSet},
     storage::{
         FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, FilePath, Generation, OpId, Owner,
         StorageFault, StorageQueue, SyncTarget, WriteData,
@@ -81,9 +84,9 @@ enum State {
 
 #[derive(Debug)]
 struct Checkpoint<K> {
-    logs: SortedMap<K, Range<Offset>>,
+    logs: BTreeMap<K, Range<Offset>>,
     /// Those whose segments are being fsynced, and those whose turn has not come.
-    unsynced: SortedSet<K>,
+    unsynced: BTreeSet<K>,
     waiting: Vec<K>,
     /// The number of logs in one step.
     step: usize,
@@ -102,7 +105,7 @@ pub(crate) struct Journal<K> {
     ring: Ring,
     next_sequence: u64,
     /// The offsets of each log in the records since the last checkpoint began.
-    logs: SortedMap<K, Range<Offset>>,
+    logs: BTreeMap<K, Range<Offset>>,
     checkpoint: Option<Checkpoint<K>>,
     is_checkpoint_wanted: bool,
     /// A record is missing from the sequence. None may follow until it is retired, or a replay would see corruption.
@@ -121,7 +124,7 @@ impl<K: Ord + Copy> Journal<K> {
             state: State::Closed,
             ring: Ring::new(config.bytes),
             next_sequence: 0,
-            logs: SortedMap::new(),
+            logs: BTreeMap::new(),
             checkpoint: None,
             is_checkpoint_wanted: false,
             has_gap: false,
@@ -258,7 +261,7 @@ impl<K: Ord + Copy> Journal<K> {
             Capacity::JournalStepBytes.mark_full(self.config.planted);
         }
         self.checkpoint = Some(Checkpoint {
-            unsynced: SortedSet::new(),
+            unsynced: BTreeSet::new(),
             step: waiting.len().div_ceil(steps),
             waiting,
             next_sequence: self.next_sequence,
@@ -324,7 +327,7 @@ impl<K: Ord + Copy> Journal<K> {
                 return Ok(match round {
                     Round::FirstHeader => None,
                     Round::Commit => Some(JournalEvent::Committed),
-                    Round::Retirement => Some(self.on_retired(storage)),
+                    Round::Retirement => Some(self.on_retired()),
                 });
             }
             State::Closed | State::Idle => unreachable!("no operation is in flight"),
@@ -350,13 +353,12 @@ impl<K: Ord + Copy> Journal<K> {
         None
     }
 
-    fn on_retired(&mut self, storage: &mut StorageQueue) -> JournalEvent<K> {
+    fn on_retired(&mut self) -> JournalEvent<K> {
         let checkpoint = self.checkpoint.take().expect("a checkpoint wrote it");
         self.ring.retire(checkpoint.next_position);
         if self.logs.is_empty() {
             self.has_gap = false;
             self.record.free_spare();
-            storage.free_record_buffer();
         }
         JournalEvent::Retired(checkpoint.logs.into_keys().collect())
     }

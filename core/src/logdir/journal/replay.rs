@@ -3,7 +3,7 @@
 //! Each step completes before the next, and a crash at any point repeats the whole replay. Bytes that a segment already has are
 //! written again, because a failed fsync may have left their pages marked clean. So is the header, for the same reason.
 
-use std::mem::take;
+use std::{collections::BTreeMap, mem::take};
 
 use super::{
     format::{self, Contents, Header},
@@ -13,7 +13,6 @@ use crate::{
     ids::{Offset, Uuid},
     log::{partition_metadata, segment_name},
     logdir::{StartError, files::JOURNAL},
-    sorted::SortedMap,
     storage::{
         Completion, FaultKind, FileId, FileOp, FilePath, OpId, OpResult, Owner, StorageQueue,
         WriteData,
@@ -54,14 +53,14 @@ pub struct JournalReplay {
     journal: FileId,
     step: Step,
     /// The file that each operation in flight concerns.
-    pending: SortedMap<OpId, FilePath>,
+    pending: BTreeMap<OpId, FilePath>,
     /// The files that were opened, each with its length if it exists.
-    files: SortedMap<FilePath, (FileId, Option<u64>)>,
+    files: BTreeMap<FilePath, (FileId, Option<u64>)>,
     contents: Contents,
     /// The new name of a corrupt journal, whose unreadable records may be the last copy.
     set_aside: Option<FilePath>,
     /// The readable topic ids, by partition directory.
-    topic_ids: SortedMap<FilePath, Uuid>,
+    topic_ids: BTreeMap<FilePath, Uuid>,
     written: Vec<FileId>,
     bytes: u64,
 }
@@ -73,11 +72,11 @@ impl JournalReplay {
             owner,
             journal: FileId(0),
             step: Step::Open,
-            pending: SortedMap::new(),
-            files: SortedMap::new(),
+            pending: BTreeMap::new(),
+            files: BTreeMap::new(),
             contents: Contents::default(),
             set_aside: None,
-            topic_ids: SortedMap::new(),
+            topic_ids: BTreeMap::new(),
             written: Vec::new(),
             bytes: 0,
             root,

@@ -41,7 +41,7 @@ impl Feed {
         let skipped = add_gap(record.skipped, &gap);
         let room = batches::check_bridge(&gap, markers.len());
         let is_empty = Tiers::of(self.partition(host)).start() == gap.start;
-        if !had_begun || log.config().compact || is_empty && room.is_err() {
+        if !had_begun || log.config().cleanup_policy.compact || is_empty && room.is_err() {
             self.propose(host, Urgency::Blocking, |record| {
                 record.skipped = had_begun.then_some(skipped);
                 (record.start, record.epochs) = (to, Vec::new());

@@ -171,7 +171,9 @@ impl Feed {
                     return Ok(());
                 }
                 // Compaction has removed the source's last batches.
-                None if fetched.had_room && row.high_watermark >= end && log.config().compact => {}
+                None if fetched.had_room
+                    && row.high_watermark >= end
+                    && log.config().cleanup_policy.compact => {}
                 None => return Ok(()),
             }
             self.stage = Stage::Fetching;
@@ -275,7 +277,11 @@ impl Feed {
         self.on_source_start(host, source_start);
         let listed = batches::count_listed(&record, &new);
         // The next leader needs the time only roughly.
-        let store_ms = (tombstone_ms / 4).max(if log.config().compact { 1_000 } else { 600_000 });
+        let store_ms = (tombstone_ms / 4).max(if log.config().cleanup_policy.compact {
+            1_000
+        } else {
+            600_000
+        });
         if let Some(first) = new.get(listed) {
             let from = first.header().base_offset();
             self.propose(host, Urgency::Blocking, |record| {

@@ -3,13 +3,14 @@
 //! Each ACL of the source is narrowed to the resource, since a prefix or `*` would also open or close this cluster's own resources.
 //! ACLs that the link has not added are never changed: one that admits too many is only reported.
 
+use std::collections::BTreeSet;
+
 use super::access::{Guarded, OPEN_WITHOUT_ACL, WithoutAcl};
 use crate::{
     acl::{ALLOW, Acl, Acls, Authorizer, CLUSTER, DENY, LITERAL, Operation, Pattern, Resource},
     controller::{Capability, decide::link_acls::can_store, image::MetadataImage},
     ids::Uuid,
     protocol::private::linking::AclChange,
-    sorted::{SortedSet, StableSort},
 };
 
 /// Every survey visits them, and `*` makes one for each mirror.
@@ -182,8 +183,8 @@ impl<'a> Comparison<'a> {
         &self,
         resource @ (_, pattern_type, name): Pattern<'_>,
         authorizer: &Authorizer,
-    ) -> (SortedSet<Acl<'static>>, Option<String>) {
-        let (mut wanted, mut flaw) = (SortedSet::new(), None);
+    ) -> (BTreeSet<Acl<'static>>, Option<String>) {
+        let (mut wanted, mut flaw) = (BTreeSet::new(), None);
         for acl in self.missing.covering(resource) {
             let narrowed = Acl {
                 pattern_type,
@@ -211,7 +212,7 @@ impl<'a> Comparison<'a> {
     fn differences(
         &self,
         resource: Pattern<'_>,
-        wanted: &SortedSet<Acl<'static>>,
+        wanted: &BTreeSet<Acl<'static>>,
     ) -> (Vec<Acl<'static>>, Vec<Acl<'static>>) {
         let (here, links) = (self.image.acls(), &self.image.links);
         let added = wanted.iter().filter(|acl| !here.all().contains(*acl));
@@ -276,7 +277,7 @@ fn ordered_changes(added: &[Acl<'_>], removed: &[Acl<'_>]) -> Vec<AclChange> {
     changes.extend(removed.iter().map(|acl| change(acl, false)));
 
     // The removals come last, since a resource may be open while it has no ACL.
-    changes.stable_sort_by_key(|it| {
+    changes.sort_by_key(|it| {
         (
             !it.is_present,
             (it.permission_type == DENY) != it.is_present,

@@ -2,6 +2,8 @@
 //!
 //! A partition of the offsets topic without a leader hides its groups, and no listing has an error for that.
 
+use std::collections::BTreeSet;
+
 use crate::{
     controller::decide::OFFSETS_TOPIC,
     ids::NodeId,
@@ -9,7 +11,6 @@ use crate::{
         messages::{MetadataRequestData, MetadataRequestTopic, MetadataResponseData},
         text,
     },
-    sorted::SortedSet,
 };
 
 /// The first version of Metadata that can decline to create a topic.
@@ -18,9 +19,9 @@ const NO_CREATION_SINCE: i16 = 4;
 /// The partitions of the source's offsets topic. There are none if the link may not describe it.
 #[derive(Debug, Default)]
 pub(super) struct Coordinators {
-    partitions: SortedSet<i32>,
+    partitions: BTreeSet<i32>,
     /// Those that a broker says it leads. Another broker's word would not show that it knows.
-    led: SortedSet<i32>,
+    led: BTreeSet<i32>,
 }
 
 impl Coordinators {

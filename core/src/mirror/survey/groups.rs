@@ -3,6 +3,8 @@
 //! The brokers' lists only supply the names. FindCoordinator decides which broker speaks for a group, since others keep stale copies
 //! after the offsets topic has gained partitions.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     Job, Queue, Reading,
     coordinators::Coordinators,
@@ -29,7 +31,6 @@ use crate::{
         private::linking::{NoteKind, Phase},
         text,
     },
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -45,7 +46,7 @@ const OFFSET_FETCH_VERSION: i16 = 7;
 /// longer describe. These are looked up, so that their absence is an error and not silence.
 #[derive(Clone, Debug, Default)]
 pub(in crate::mirror) struct KnownGroups {
-    names: SortedSet<String>,
+    names: BTreeSet<String>,
     /// Whether it includes those that earlier syncers have stored here.
     has_stored: bool,
 }
@@ -54,7 +55,7 @@ impl KnownGroups {
     /// For a link that has stored nothing.
     pub(in crate::mirror) const fn none() -> Self {
         Self {
-            names: SortedSet::new(),
+            names: BTreeSet::new(),
             has_stored: true,
         }
     }
@@ -88,13 +89,13 @@ impl GroupJob {
 #[derive(Debug)]
 pub(super) struct Groups {
     known: KnownGroups,
-    listed: SortedMap<String, Vec<Listed>>,
+    listed: BTreeMap<String, Vec<Listed>>,
     /// The link neither selects nor excludes them, so their offsets are only watched.
-    unmatched: SortedSet<String>,
+    unmatched: BTreeSet<String>,
     /// Their coordinator has not listed them, so nothing shows whether they have members.
-    unlisted: SortedSet<String>,
+    unlisted: BTreeSet<String>,
     /// Their members subscribe to nothing, so they read at most the topics of their offsets.
-    unsubscribed: SortedSet<String>,
+    unsubscribed: BTreeSet<String>,
     coordinators: Coordinators,
     is_promoting: bool,
     /// A topic is being promoted or has been cut over, so the source's consumers should have stopped.
@@ -113,10 +114,10 @@ impl Groups {
                 .map(|name| name.len() + ENTRY_BYTES)
                 .sum(),
             known,
-            listed: SortedMap::new(),
-            unmatched: SortedSet::new(),
-            unlisted: SortedSet::new(),
-            unsubscribed: SortedSet::new(),
+            listed: BTreeMap::new(),
+            unmatched: BTreeSet::new(),
+            unlisted: BTreeSet::new(),
+            unsubscribed: BTreeSet::new(),
             coordinators: Coordinators::default(),
             is_promoting,
             wants_members: is_promoting || phases().any(Phase::is_stopped),
@@ -151,7 +152,7 @@ impl Groups {
         link: &LinkV1,
         exclusions: &LinkExclusionsV1,
         reading: &mut Reading,
-    ) -> SortedSet<String> {
+    ) -> BTreeSet<String> {
         let is_stopped = link.phase.is_stopped();
         if self.lacks_stored() && !is_stopped {
             let text = "a coordinator here cannot list its groups yet".to_owned();
@@ -264,7 +265,7 @@ impl Groups {
     pub(super) fn finish(&self, reading: &mut Reading) {
         for (group, topics) in &mut reading.running {
             let offsets = reading.offsets.get(group).into_iter().flatten();
-            let mut known = SortedSet::new();
+            let mut known = BTreeSet::new();
             known.extend(offsets.map(|(name, _)| name.topic.to_string()));
             if *topics == GroupTopics::Unknown
                 && (!known.is_empty() || self.unsubscribed.contains(group))
@@ -387,7 +388,7 @@ impl Groups {
     }
 
     fn known_topics(&mut self, names: Vec<KafkaString>, reading: &mut Reading) -> GroupTopics {
-        let mut topics = SortedSet::new();
+        let mut topics = BTreeSet::new();
         for topic in names {
             if !topics.contains(topic.as_str()) && self.has_room(topic.len(), reading) {
                 topics.insert(topic.to_string());

@@ -1,5 +1,7 @@
 //! The questions of a survey to the brokers of this cluster.
 
+use std::collections::BTreeSet;
+
 use crate::{
     controller::{decide::OFFSETS_TOPIC, image::MetadataImage},
     ids::{Epoch, NodeId, Uuid},
@@ -10,7 +12,6 @@ use crate::{
         private::{Carrier, linking::GroupsOfLink},
     },
     registry::Command,
-    sorted::SortedSet,
 };
 
 /// The first version with tagged fields.
@@ -21,7 +22,7 @@ type Coordinators = Vec<(NodeId, Epoch)>;
 
 #[derive(Debug, Default)]
 pub(super) struct LocalCalls {
-    listings: SortedSet<u64>,
+    listings: BTreeSet<u64>,
     /// The groups whose offsets the link has stored; `None` unless every broker was asked, and none has failed.
     groups: Option<Vec<String>>,
     /// The coordinators when the brokers were asked.

@@ -30,7 +30,7 @@ mod reading;
 mod topics;
 mod weaknesses;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use self::{
     access::{Access, AccessJob, SourceAccess},
@@ -57,7 +57,6 @@ use crate::{
         private::linking::{LinkChange, NoteKind, Preview, SyncStamp},
     },
     registry,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -109,7 +108,7 @@ struct InFlight {
 
 /// The jobs that wait for a connection, or for room among those in flight.
 #[derive(Debug, Default)]
-struct Queue(SortedMap<NodeId, VecDeque<Job>>);
+struct Queue(BTreeMap<NodeId, VecDeque<Job>>);
 
 impl Queue {
     fn push(&mut self, node: NodeId, job: Job) {
@@ -122,7 +121,7 @@ pub(super) struct Survey {
     step: Step,
     exclusions: LinkExclusionsV1,
     queue: Queue,
-    in_flight: SortedMap<u64, InFlight>,
+    in_flight: BTreeMap<u64, InFlight>,
     local: LocalCalls,
     /// The brokers that have responded.
     alive: Vec<NodeId>,
@@ -156,7 +155,7 @@ impl Survey {
         Self {
             step: Step::Connecting,
             queue: Queue::default(),
-            in_flight: SortedMap::new(),
+            in_flight: BTreeMap::new(),
             local: LocalCalls::default(),
             alive: Vec::new(),
             groups: Groups::new(known, host.image(), exclusions.link_id),

@@ -24,7 +24,6 @@ use crate::{
         source_fetch::{SourceFetch, TOPIC_ID_SINCE},
         text,
     },
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -130,7 +129,7 @@ impl Measured {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Inspection(SortedMap<TopicPartition, Measured>);
+pub(super) struct Inspection(BTreeMap<TopicPartition, Measured>);
 
 impl Inspection {
     pub(super) fn queue_size_jobs(
@@ -140,7 +139,7 @@ impl Inspection {
         queue: &mut Queue,
         reading: &mut Reading,
     ) {
-        let mut by_leader: SortedMap<NodeId, Vec<TopicPartition>> = SortedMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
         for found in topics.proposed() {
             found.warn(reading);
             for (index, &leader) in (0..).zip(found.leaders()) {

@@ -11,6 +11,8 @@
 //!
 //! From its cutover on, a topic keeps the ACLs that it has, and so does each group that has offsets in it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     Reading,
     access::SourceAccess,
@@ -30,17 +32,16 @@ use crate::{
     mirror::{Host, patterns},
     protocol::private::linking::{AclChanges, LinkChange, NoteKind},
     registry,
-    sorted::{SortedMap, SortedSet},
 };
 
 /// The ACL changes that a survey has found.
 #[derive(Debug, Default)]
 pub(super) struct Protection {
     /// By the topic whose records they protect.
-    topics: SortedMap<String, Vec<AclChanges>>,
+    topics: BTreeMap<String, Vec<AclChanges>>,
     groups: Vec<AclChanges>,
     /// The mirrors to stop or to release, by id.
-    holds: SortedMap<Uuid, bool>,
+    holds: BTreeMap<Uuid, bool>,
 }
 
 impl Protection {
@@ -79,7 +80,7 @@ impl Protection {
         let mut comparison =
             Comparison::new(source, image, Authorizer::of(layers.fixed()), link.id);
         for (name, &visibility) in &followed {
-            let mut resources = SortedSet::new();
+            let mut resources = BTreeSet::new();
             resources.insert((Resource::Topic as i8, LITERAL, name.as_str()));
             if registry::owns(&layers, name) {
                 resources.extend(subjects(&source.acls).chain(subjects(image.acls())));
@@ -175,11 +176,11 @@ fn subjects(acls: &Acls) -> impl Iterator<Item = Pattern<'_>> {
 fn followed_groups(
     image: &MetadataImage,
     link: &LinkV1,
-    topics: &SortedMap<String, Visibility>,
+    topics: &BTreeMap<String, Visibility>,
     known: &KnownGroups,
     reading: &Reading,
 ) -> Vec<(String, Visibility)> {
-    let mut stopped = SortedSet::new();
+    let mut stopped = BTreeSet::new();
     for mirror in (image.links.topics_of(link.id)).filter(|it| it.phase.is_stopped()) {
         let topic = image.topic_by_id(mirror.topic_id);
         stopped.extend(topic.map(|topic| topic.name().as_str()));
@@ -198,7 +199,7 @@ fn followed_groups(
     if stopped.is_empty() {
         let owned = image.links.acls_of(link.id);
         let owned = owned.filter(|acl| acl.resource_type == Resource::Group as i8);
-        let mut names = SortedSet::new();
+        let mut names = BTreeSet::new();
         names.extend(owned.map(|acl| &*acl.name).chain(known.names()));
         names.retain(|name| !reading.offsets.contains_key(*name));
 

@@ -1,16 +1,17 @@
 //! What one survey has found at the source.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::weaknesses::Weaknesses;
 use crate::{
     controller::{image::MetadataImage, records::MirrorTopicV1},
     ids::{Epoch, Offset, TopicIdPartition, TopicPartition, Uuid},
     mirror::notes::Notes,
     protocol::private::linking::{Sighting, Skipped, SyncStamp},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
-pub(in crate::mirror) type GroupOffsets = SortedMap<TopicPartition, GroupOffset>;
+pub(in crate::mirror) type GroupOffsets = BTreeMap<TopicPartition, GroupOffset>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::mirror) struct GroupOffset {
@@ -28,7 +29,7 @@ pub(in crate::mirror) struct SourceEnd {
 /// The topics that a group reads, as far as its subscriptions and its offsets show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::mirror) enum GroupTopics {
-    Known(SortedSet<String>),
+    Known(BTreeSet<String>),
     /// It is in a rebalance, or of a type that the link cannot describe, and has no offsets.
     Unknown,
 }
@@ -57,20 +58,20 @@ pub(in crate::mirror) struct Reading {
     /// Its place among this syncer's readings, from 1.
     pub(in crate::mirror) number: u64,
     /// By group.
-    pub(in crate::mirror) offsets: SortedMap<String, GroupOffsets>,
+    pub(in crate::mirror) offsets: BTreeMap<String, GroupOffsets>,
     /// The groups with members. Their subscriptions are looked up only during a promotion and after a cutover.
-    pub(in crate::mirror) running: SortedMap<String, GroupTopics>,
+    pub(in crate::mirror) running: BTreeMap<String, GroupTopics>,
     /// The groups that never had a member. Only a planted bug tells them from the others.
-    pub(in crate::mirror) simple_groups: SortedSet<String>,
+    pub(in crate::mirror) simple_groups: BTreeSet<String>,
     /// During a promotion, the topics in which each share group has progress. No link can mirror that.
-    pub(in crate::mirror) share_groups: SortedMap<String, GroupTopics>,
+    pub(in crate::mirror) share_groups: BTreeMap<String, GroupTopics>,
     /// The offsets of the groups that the link neither selects nor excludes.
-    pub(in crate::mirror) unmatched: SortedMap<String, GroupOffsets>,
+    pub(in crate::mirror) unmatched: BTreeMap<String, GroupOffsets>,
     /// What to store with `offsets`, and then what is stored. By group and topic id.
-    pub(in crate::mirror) sightings: SortedMap<String, SortedMap<Uuid, Option<Sighting>>>,
-    pub(in crate::mirror) ends: SortedMap<TopicIdPartition, SourceEnd>,
+    pub(in crate::mirror) sightings: BTreeMap<String, BTreeMap<Uuid, Option<Sighting>>>,
+    pub(in crate::mirror) ends: BTreeMap<TopicIdPartition, SourceEnd>,
     /// The link's mirrors that it has excluded since. They still follow the source, but nothing waits for them.
-    pub(in crate::mirror) excluded: SortedSet<Uuid>,
+    pub(in crate::mirror) excluded: BTreeSet<Uuid>,
     /// A topic or a partition may be missing from `ends`.
     pub(in crate::mirror) lacks_topics: bool,
     /// A committed offset may be missing from `offsets`, or a group from `running`.
@@ -82,7 +83,7 @@ pub(in crate::mirror) struct Reading {
     pub(in crate::mirror) weaknesses: Weaknesses,
     pub(in crate::mirror) notes: Notes,
     /// As they were when the reading began; without those that have the default.
-    gaps: SortedMap<TopicIdPartition, Gaps>,
+    gaps: BTreeMap<TopicIdPartition, Gaps>,
 }
 
 impl Reading {

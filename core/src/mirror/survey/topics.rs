@@ -1,5 +1,7 @@
 //! Compares a source's topics with their mirrors.
 
+use std::collections::BTreeMap;
+
 use super::{Job, MirroredPartition, Queue, Reading, comparison::Visibility, configs};
 use crate::{
     capacity::Capacity,
@@ -23,7 +25,6 @@ use crate::{
         private::linking::{LinkChange, NoteKind, Phase, SourceTopic},
     },
     registry,
-    sorted::{SortedMap, StableSort},
 };
 
 const TOPICS_MAX: usize = 50_000;
@@ -54,7 +55,7 @@ enum Proposed {
 
 #[derive(Debug, Default)]
 pub(super) struct Topics {
-    found: SortedMap<String, Found>,
+    found: BTreeMap<String, Found>,
     /// The link's user lacks a right on some topic.
     is_restricted: bool,
 }
@@ -226,8 +227,8 @@ impl Topics {
         &self,
         image: &MetadataImage,
         link: &LinkV1,
-    ) -> SortedMap<String, Visibility> {
-        let mut followed = SortedMap::new();
+    ) -> BTreeMap<String, Visibility> {
+        let mut followed = BTreeMap::new();
         for mirror in image.links.topics_of(link.id) {
             let topic = image.topic_by_id(mirror.topic_id);
             let Some(name) = topic
@@ -274,7 +275,7 @@ impl Topics {
     }
 
     pub(super) fn queue_end_jobs(&self, image: &MetadataImage, link: &LinkV1, queue: &mut Queue) {
-        let mut by_leader: SortedMap<NodeId, Vec<MirroredPartition>> = SortedMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<MirroredPartition>> = BTreeMap::new();
         for (name, found) in &self.found {
             // The ends of a recreated topic say nothing about its mirror.
             let mirror = mirror_of(image, link, name);
@@ -315,7 +316,7 @@ impl Found {
     ) -> Option<Self> {
         topic
             .partitions
-            .stable_sort_by_key(|partition| partition.partition_index);
+            .sort_by_key(|partition| partition.partition_index);
         let (name, partitions) = (name_of(&topic).to_owned(), &topic.partitions);
         let indexes = partitions.iter().map(|partition| partition.partition_index);
         if topic.error_code != 0

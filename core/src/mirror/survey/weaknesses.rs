@@ -1,20 +1,18 @@
 //! The mirrors and groups that are more open, or less durable, than at the source.
 
-use crate::{
-    mirror::notes::Notes,
-    protocol::private::linking::NoteKind,
-    sorted::{SortedMap, SortedSet},
-};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{mirror::notes::Notes, protocol::private::linking::NoteKind};
 
 /// One cause often applies to thousands of topics.
 const EXAMPLES_MAX: usize = 3;
 
 #[derive(Debug, Default)]
 pub(in crate::mirror) struct Weaknesses {
-    topics: SortedSet<String>,
+    topics: BTreeSet<String>,
     has_group: bool,
     /// The topics and groups, by cause.
-    causes: SortedMap<String, Vec<String>>,
+    causes: BTreeMap<String, Vec<String>>,
 }
 
 impl Weaknesses {

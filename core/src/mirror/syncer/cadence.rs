@@ -6,7 +6,7 @@
 //! The group's offsets here store the last [`Sighting`]. A new syncer gets it back when it first stores offsets, which it must do
 //! before any promotion completes.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use crate::{
     controller::{Capability, image::MetadataImage},
@@ -14,7 +14,6 @@ use crate::{
     mirror::{Host, survey::Reading},
     planted::Planted,
     protocol::private::linking::Sighting,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -111,7 +110,7 @@ impl Cadence {
 
 /// By group and topic, since a consumer that is busy elsewhere must not hold up a topic that it has left.
 #[derive(Debug, Default)]
-pub(super) struct Cadences(SortedMap<String, SortedMap<TopicName, Cadence>>);
+pub(super) struct Cadences(BTreeMap<String, BTreeMap<TopicName, Cadence>>);
 
 impl Cadences {
     /// Takes the reading's offsets, and gives it the sightings to store with them.
@@ -124,7 +123,7 @@ impl Cadences {
             {
                 continue;
             }
-            let mut sums = SortedMap::<&TopicName, Offset>::new();
+            let mut sums = BTreeMap::<&TopicName, Offset>::new();
             for (name, committed) in offsets {
                 let sum = sums.entry(&name.topic).or_default();
                 *sum = sum.wrapping_add(committed.offset);
@@ -166,7 +165,7 @@ impl Cadences {
     pub(super) fn on_stored(&mut self, image: &MetadataImage, reading: &Reading) {
         for (group, sightings) in &reading.sightings {
             let cadences = self.0.get_mut(group).into_iter();
-            for (topic, cadence) in cadences.flat_map(SortedMap::iter_mut) {
+            for (topic, cadence) in cadences.flat_map(BTreeMap::iter_mut) {
                 let mirror = image.topic(topic.as_str());
                 let stored = mirror.and_then(|mirror| (*sightings.get(&mirror.id())?)?.interval_ms);
                 if cadence.interval_ms.is_none() {

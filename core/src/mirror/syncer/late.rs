@@ -1,5 +1,7 @@
 //! Notices clients that still use a topic at the source after its cutover. A link cannot stop them.
 
+use std::collections::BTreeMap;
+
 use crate::{
     controller::{
         image::MetadataImage,
@@ -11,7 +13,6 @@ use crate::{
         survey::{GroupTopics, Reading},
     },
     protocol::private::linking::{CopyState, NoteKind},
-    sorted::SortedMap,
 };
 
 /// Notes late records and running groups. Returns the source's ends of the stopped partitions.
@@ -20,8 +21,8 @@ pub(super) fn review(
     link: &LinkV1,
     reading: &Reading,
     notes: &mut Notes,
-) -> SortedMap<TopicIdPartition, Offset> {
-    let mut ends = SortedMap::new();
+) -> BTreeMap<TopicIdPartition, Offset> {
+    let mut ends = BTreeMap::new();
     let stopped = image.links.topics_of(link.id);
     for key in stopped
         .filter(|topic| topic.phase.is_stopped() && !reading.excluded.contains(&topic.topic_id))

@@ -13,6 +13,8 @@ mod obstacles;
 mod offsets;
 mod promotion;
 
+use std::collections::BTreeMap;
+
 use self::{
     cadence::Cadences,
     offsets::{Ending, PendingOffsets},
@@ -33,7 +35,6 @@ use crate::{
         ResponseBody,
         private::linking::{FailureKind, LinkChange, Note, NoteKind, Readings, SyncStatus},
     },
-    sorted::{SortedMap, StableSort},
     time::Instant,
 };
 
@@ -88,7 +89,7 @@ pub(super) struct Syncer {
     freshness: Freshness,
     promotion: Promotion,
     /// The source's ends of the stopped partitions.
-    late_ends: SortedMap<TopicIdPartition, Offset>,
+    late_ends: BTreeMap<TopicIdPartition, Offset>,
     /// The findings of the last survey; `None` before the first that read topics or failed.
     surveyed: Option<Notes>,
     /// The findings of the last commits.
@@ -113,7 +114,7 @@ impl Syncer {
                 age_ms_max: None,
             },
             promotion: Promotion::default(),
-            late_ends: SortedMap::new(),
+            late_ends: BTreeMap::new(),
             surveyed: None,
             stored: Notes::default(),
             waiting: Notes::default(),
@@ -219,7 +220,7 @@ impl Syncer {
         let [groups, changes] = self.promotion.obstacles();
         let lists = [&self.stored, groups, changes, &self.waiting];
         let mut notes = Vec::from_iter(self.surveyed.iter().chain(lists).flat_map(Notes::list));
-        notes.stable_sort();
+        notes.sort();
         if let Some(mut text) = self.freshness.staleness(now) {
             let causes = [
                 NoteKind::Unreachable,

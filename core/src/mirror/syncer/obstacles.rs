@@ -7,6 +7,8 @@
 //! | offsets that the link does not mirror | the link selects it |
 //! | the progress of a share group, which no link can mirror | it is deleted |
 
+use std::collections::BTreeMap;
+
 use super::cadence::Cadences;
 use crate::{
     controller::records::{LinkV1, MirrorTopicV1},
@@ -18,11 +20,10 @@ use crate::{
     },
     planted::Planted,
     protocol::private::linking::{NoteKind, exclusion_command, inclusion_command},
-    sorted::SortedMap,
 };
 
 /// The ids of the promoting topics, by name.
-struct Promoting<'image>(SortedMap<&'image str, Uuid>);
+struct Promoting<'image>(BTreeMap<&'image str, Uuid>);
 
 impl Promoting<'_> {
     fn first_of<'topics>(&self, topics: &'topics GroupTopics) -> Option<&'topics str> {
@@ -52,7 +53,7 @@ pub(super) fn groups_in_the_way(
     if topics.is_empty() {
         return notes;
     }
-    let mut promoting = Promoting(SortedMap::new());
+    let mut promoting = Promoting(BTreeMap::new());
     for topic in (topics.iter()).filter_map(|topic| image.topic_by_id(topic.topic_id)) {
         promoting.0.insert(topic.name().as_str(), topic.id());
     }

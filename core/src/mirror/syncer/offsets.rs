@@ -7,6 +7,8 @@
 //! | waiting | each leader reports a last stable offset at or above the reading's end | outdated if a mirror has skipped offsets, else committing |
 //! | committing | each group's coordinator has responded, or its response is lost | stored |
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::{
     capacity::Capacity,
     controller::{decide::OFFSETS_TOPIC, image::MetadataImage, records::LinkV1},
@@ -33,7 +35,6 @@ use crate::{
         },
         text,
     },
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -70,16 +71,16 @@ enum Call {
 pub(super) struct PendingOffsets {
     reading: Reading,
     /// The partitions whose last stable offset has yet to reach the source's end, with the transaction that is the cause.
-    behind: SortedMap<TopicIdPartition, Option<OpenTransaction>>,
+    behind: BTreeMap<TopicIdPartition, Option<OpenTransaction>>,
     /// The most metadata that any of their leaders had seen.
     leaders_metadata: Offset,
     has_begun_commits: bool,
-    calls: SortedMap<u64, Call>,
+    calls: BTreeMap<u64, Call>,
     poll_at: Instant,
     polls: u64,
     agreement: Agreement,
     /// By group.
-    conflicts: SortedMap<String, Vec<OffsetConflict>>,
+    conflicts: BTreeMap<String, Vec<OffsetConflict>>,
 }
 
 impl PendingOffsets {
@@ -89,18 +90,18 @@ impl PendingOffsets {
             !reading.lacks_topics,
             "a missing topic may hold a group's output"
         );
-        let mut behind = SortedMap::new();
+        let mut behind = BTreeMap::new();
         behind.extend(reading.ends.keys().map(|key| (*key, None)));
         Self {
             reading,
             behind,
             leaders_metadata: 0,
             has_begun_commits: false,
-            calls: SortedMap::new(),
+            calls: BTreeMap::new(),
             poll_at: Instant::ORIGIN,
             polls: 0,
             agreement: Agreement::Equal,
-            conflicts: SortedMap::new(),
+            conflicts: BTreeMap::new(),
         }
     }
 
@@ -195,7 +196,7 @@ impl PendingOffsets {
         self.poll_at = host
             .now()
             .plus_millis((self.polls * POLL_MS).min(POLL_MS_MAX));
-        let mut leaders = SortedSet::new();
+        let mut leaders = BTreeSet::new();
         for key in self.behind.keys() {
             leaders.extend(image.partition_at(*key).map(|partition| partition.leader));
         }
@@ -270,7 +271,7 @@ impl PendingOffsets {
         planted: PlantedSet,
     ) -> OffsetCommitRequestData {
         const RECORD_BYTES: usize = 100;
-        let (mut topics, mut bytes) = (SortedMap::<Uuid, Vec<_>>::new(), 0);
+        let (mut topics, mut bytes) = (BTreeMap::<Uuid, Vec<_>>::new(), 0);
         while !offsets.is_empty()
             && !Capacity::MirrorCommitBytes.is_full(planted, bytes)
             && let Some((name, committed)) = offsets.pop_first()

@@ -27,7 +27,6 @@ use crate::{
         survey::{Reading, SourceEnd},
     },
     protocol::private::linking::{LinkChange, NoteKind, Phase, SyncStamp, exclusion_command},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -36,9 +35,9 @@ const STILL_MS: u64 = 5_000;
 /// The source's ends and group offsets of the promoting topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SourceState {
-    ends: SortedMap<TopicIdPartition, SourceEnd>,
+    ends: BTreeMap<TopicIdPartition, SourceEnd>,
     /// By group.
-    offsets: SortedMap<String, BTreeMap<TopicPartition, Offset>>,
+    offsets: BTreeMap<String, BTreeMap<TopicPartition, Offset>>,
 }
 
 /// A state that every reading since `first` has found.
@@ -267,8 +266,8 @@ mod tests {
         };
         let offsets = BTreeMap::from([(TopicPartition::new("t", 0), committed)]);
         SourceState {
-            ends: SortedMap::from([(TopicIdPartition::new(Uuid::ZERO, 0), end)]),
-            offsets: SortedMap::from([("g".to_owned(), offsets)]),
+            ends: BTreeMap::from([(TopicIdPartition::new(Uuid::ZERO, 0), end)]),
+            offsets: BTreeMap::from([("g".to_owned(), offsets)]),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Reads the latest intact generation of each backup.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::{
@@ -12,7 +14,6 @@ use crate::{
         format::{BACKUP_RANGE, decode_fields},
         keys::{BACKUPS, Keys, backup_series},
     },
-    sorted::SortedMap,
     time::Timestamp,
 };
 
@@ -45,11 +46,11 @@ pub(super) fn records(fields: &[Bytes]) -> Result<Vec<Record>, RecoverError> {
 
 /// The keys of each series, such as `CLUSTER/metadata`.
 #[derive(Debug)]
-pub(super) struct Catalogue(SortedMap<String, Vec<String>>);
+pub(super) struct Catalogue(BTreeMap<String, Vec<String>>);
 
 impl Catalogue {
     pub(super) fn list(perform: PerformAll<'_>) -> Result<Self, RecoverError> {
-        let mut series: SortedMap<_, Vec<_>> = SortedMap::new();
+        let mut series: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for key in list(perform, BACKUPS)? {
             if let Some(name) = backup_series(&key) {
                 series.entry(name.to_owned()).or_default().push(key);

@@ -1,5 +1,7 @@
 //! Builds the log directory of a restored cluster's first node. The other nodes join it as they would a forced quorum.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use rand::SeedableRng;
 use rand_chacha::ChaCha12Rng;
@@ -36,7 +38,6 @@ use crate::{
     remote::keys::Keys,
     replica_manager::random_id,
     security::initial_users,
-    sorted::{SortedMap, SortedSet},
     time::Timestamp,
 };
 
@@ -199,7 +200,7 @@ impl RemoteBackup {
     }
 
     fn peers(&self, config: &BrokerConfig, brokers: Option<&[NodeId]>) -> Vec<NodeId> {
-        let all: SortedSet<NodeId> = match brokers {
+        let all: BTreeSet<NodeId> = match brokers {
             Some(brokers) => brokers.iter().copied().collect(),
             None if config.is_alone() || config.voters.len() > 1 => {
                 config.voters.iter().map(|it| it.node_id).collect()
@@ -293,7 +294,7 @@ fn first_records(
     seed: [u8; 32],
     now: Timestamp,
 ) -> Vec<Record> {
-    let roster: SortedSet<NodeId> = config
+    let roster: BTreeSet<NodeId> = config
         .voters
         .iter()
         .map(|it| it.node_id)
@@ -352,7 +353,7 @@ fn coordinator_logs(
     let Some(topic) = image.topic(name) else {
         return Ok(Vec::new());
     };
-    let mut logs: SortedMap<i32, (i64, Vec<u8>)> = SortedMap::new();
+    let mut logs: BTreeMap<i32, (i64, Vec<u8>)> = BTreeMap::new();
     for (owner, key, value) in records {
         let (end, segment) = logs
             .entry(partition_for(owner, topic.partition_count()))

@@ -3,7 +3,7 @@
 //! Two kinds of [`RestorePointer`] in the store last as long as the copy. With the first, the new cluster reads what it lacks under the old
 //! prefix; it also holds the manifests, from which a copy resumes. With the second, the old cluster deletes nothing.
 
-use std::{fmt, ops::Range};
+use std::{collections::BTreeMap, fmt, ops::Range};
 
 use bytes::Bytes;
 
@@ -24,7 +24,6 @@ use crate::{
         format::{BACKUP_RANGE, decode_fields, encode_fields},
         keys::{Keys, RestorePointer},
     },
-    sorted::SortedMap,
     time::Timestamp,
 };
 
@@ -61,7 +60,7 @@ impl fmt::Display for Gap {
 pub struct RemoteHistory {
     /// The cluster that should have the segments, and then those that it takes them from.
     pub(super) clusters: Vec<Keys>,
-    pub(super) topics: SortedMap<Uuid, String>,
+    pub(super) topics: BTreeMap<Uuid, String>,
     pub(super) manifests: Manifests,
     pub(super) problems: Vec<String>,
     pub(super) has_pointers: bool,

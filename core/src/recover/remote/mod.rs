@@ -13,6 +13,8 @@ mod tests;
 mod topics;
 
 pub use self::history::{Gap, Progress, RemoteHistory};
+use std::collections::BTreeSet;
+
 use self::{
     backups::{Backup, Catalogue, records},
     segments::{Manifests, manifests_of},
@@ -33,7 +35,6 @@ use crate::{
         StoreOp, StoreResult,
         keys::{Keys, RestorePointer},
     },
-    sorted::{SortedSet, StableSort},
     time::Timestamp,
 };
 
@@ -183,7 +184,7 @@ impl RemoteBackup {
             None => "Groups: none.".to_owned(),
             Some(at) => format!(
                 "Groups: {}, last uploaded {}. Offsets: {}, of which {} are clamped to the restored records.",
-                offsets.iter().map(|it| &it.group).collect::<SortedSet<_>>().len(), age(now, at), offsets.len(), offsets.iter().filter(|it| it.is_clamped).count()
+                offsets.iter().map(|it| &it.group).collect::<BTreeSet<_>>().len(), age(now, at), offsets.len(), offsets.iter().filter(|it| it.is_clamped).count()
             ),
         });
         lines.push("Not restored: later records and changes, SCRAM users, the configs of single brokers, transactional ids and share groups.".to_owned());
@@ -283,7 +284,7 @@ fn load(
         problems.clear();
         problems.push("no backup of the metadata is intact, so only tiered topics are restored, without ACLs, group offsets or schemas".to_owned());
     }
-    backups.stable_sort_by(|a, b| a.version.cmp(&b.version));
+    backups.sort_by(|a, b| a.version.cmp(&b.version));
     for backup in backups {
         let records = records(&backup.fields)?;
         let own = manifests_of(&records);

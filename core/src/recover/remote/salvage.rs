@@ -1,6 +1,6 @@
 //! Finds what is left of remote segments, and copies it. A filler batch takes the place of lost offsets, so consumers pass them.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 
@@ -17,7 +17,6 @@ use crate::{
         format::{BACKUP_RANGE, Block, BlockEntry, INDEX_RANGE, Index, length},
         keys::{Keys, ObjectName},
     },
-    sorted::SortedMap,
 };
 
 /// The timestamp of a filler block, by which a resumed copy still names its offsets.
@@ -29,7 +28,7 @@ pub(super) struct Salvage<'a> {
     /// In the order of preference. A copy goes to the first.
     clusters: &'a [Keys],
     /// The clusters that have each object.
-    objects: SortedMap<ObjectName, Vec<usize>>,
+    objects: BTreeMap<ObjectName, Vec<usize>>,
     /// The index that each segment should have, and whether the first cluster has it.
     indexes: Vec<(Index, bool)>,
 }
@@ -46,7 +45,7 @@ impl<'a> Salvage<'a> {
             after: keys.before_segment(&log, segments[0].base),
             before: segments.last().map(|it| keys.before_segment(&log, it.end)),
         };
-        let mut objects = SortedMap::<_, Vec<_>>::new();
+        let mut objects = BTreeMap::<_, Vec<_>>::new();
         for (at, listing) in list_all(perform, clusters.iter().map(range).collect())?
             .iter()
             .enumerate()
@@ -109,7 +108,7 @@ impl<'a> Salvage<'a> {
         let read = read_all(perform, (&self.keys(&names), INDEX_RANGE.end), |at, it| {
             Index::decode(it, names[at])
         })?;
-        let stored = SortedMap::from_iter(read.into_iter().flatten().map(|it| (it.name(), it)));
+        let stored = BTreeMap::from_iter(read.into_iter().flatten().map(|it| (it.name(), it)));
         for segment in segments {
             let mut candidates = Vec::from_iter(
                 versions(segment)

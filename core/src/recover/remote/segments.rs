@@ -1,5 +1,7 @@
 //! Finds the remote segments of each partition: those in the backups, and the later ones in a listing.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     PerformAll, RecoverError, age,
     store::{KeyRange, list_all, read_all},
@@ -15,11 +17,10 @@ use crate::{
         format::{INDEX_RANGE, Index},
         keys::{Keys, ObjectName},
     },
-    sorted::{SortedMap, SortedSet, StableSort},
     time::Timestamp,
 };
 
-pub(super) type Manifests = SortedMap<TopicIdPartition, Manifest>;
+pub(super) type Manifests = BTreeMap<TopicIdPartition, Manifest>;
 
 pub(super) fn manifests_of(records: &[Record]) -> Manifests {
     let mut all = Manifests::new();
@@ -56,7 +57,7 @@ pub(super) fn complete(
     };
     let listings = list_all(perform, manifests.iter().map(range).collect())?.into_iter();
     let listings = Vec::from_iter(
-        listings.map(|it| SortedSet::from_iter(it.iter().filter_map(|key| keys.parse(key)))),
+        listings.map(|it| BTreeSet::from_iter(it.iter().filter_map(|key| keys.parse(key)))),
     );
     // A chain nearly always wants the last index of each upload, so those are read at once.
     let mut names = Vec::from_iter(
@@ -111,7 +112,7 @@ fn extend(
     (key, manifest): (TopicIdPartition, &mut Manifest),
     chain: &Chain,
     last: Option<RemoteSegmentV1>,
-    listed: &SortedSet<ObjectName>,
+    listed: &BTreeSet<ObjectName>,
 ) {
     let header = RemoteLogV1 {
         start: chain.start(),
@@ -119,7 +120,7 @@ fn extend(
     };
     manifest.apply(&header);
     let mut found = Vec::from_iter(chain.segments().chain(last));
-    found.stable_sort_by_key(|it| (it.base, it.end));
+    found.sort_by_key(|it| (it.base, it.end));
     for next in found {
         for segment in without_index(manifest, &next, listed)
             .into_iter()
@@ -139,7 +140,7 @@ fn read_indexes(
     keys: &Keys,
     names: &[ObjectName],
     perform: PerformAll<'_>,
-) -> Result<SortedMap<ObjectName, Option<Index>>, RecoverError> {
+) -> Result<BTreeMap<ObjectName, Option<Index>>, RecoverError> {
     let objects = Vec::from_iter(names.iter().map(|it| keys.object(*it)));
     let indexes = read_all(perform, (&objects, INDEX_RANGE.end), |at, it| {
         Index::decode(it, names[at])
@@ -157,7 +158,7 @@ fn read_indexes(
 fn without_index(
     manifest: &Manifest,
     next: &RemoteSegmentV1,
-    listed: &SortedSet<ObjectName>,
+    listed: &BTreeSet<ObjectName>,
 ) -> Vec<RemoteSegmentV1> {
     let gap = manifest.end()..next.base;
     if gap.is_empty() {
@@ -169,7 +170,7 @@ fn without_index(
             .filter(|it| gap.contains(&it.offset) && it.upload_epoch <= next.upload_epoch),
     );
     // Of the uploads from one base, the longest of the latest leader was committed.
-    chunks.stable_sort_by_key(|it| std::cmp::Reverse((it.base, it.upload_epoch, it.offset)));
+    chunks.sort_by_key(|it| std::cmp::Reverse((it.base, it.upload_epoch, it.offset)));
     chunks.dedup_by_key(|it| it.base);
     let (epoch, mut end) = (manifest.last().map_or(Epoch(0), |it| it.epoch), gap.end);
     let mut segments = Vec::from_iter(chunks.into_iter().map(

@@ -5,15 +5,14 @@
     reason = "concurrent requests share this cache, which changes no result"
 )]
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use std::cell::RefCell;
 
 use sha2::{Digest as _, Sha256};
 
 use super::Schema;
-use crate::{
-    registry::{Content, Digest, Version},
-    sorted::{SortedMap, SortedSet},
-};
+use crate::registry::{Content, Digest, Version};
 
 /// About 20 MB.
 const ENTRIES_MAX: usize = 100_000;
@@ -27,7 +26,7 @@ pub(super) struct Fingerprint {
 
 /// The id is part of the key because it fixes what the references resolve to.
 #[derive(Debug, Default)]
-pub(super) struct Fingerprints(RefCell<SortedMap<(Digest, i32, bool), Fingerprint>>);
+pub(super) struct Fingerprints(RefCell<BTreeMap<(Digest, i32, bool), Fingerprint>>);
 
 impl Fingerprints {
     pub(super) fn get(&self, version: Version, normalize: bool) -> Option<Fingerprint> {
@@ -56,7 +55,7 @@ pub(super) fn hash_identity(schema: &impl Schema, normalize: bool) -> Digest {
 /// Ignores their order.
 pub(super) fn hash_references(content: &Content) -> Digest {
     let references = content.references.iter();
-    let set: SortedSet<_> = references
+    let set: BTreeSet<_> = references
         .map(|it| (&it.name, &it.subject, it.version))
         .collect();
     Sha256::digest(format!("{set:?}")).into()

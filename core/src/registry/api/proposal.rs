@@ -13,15 +13,12 @@ use super::{
     resolver::{Resolver, check_references, invalid, missing},
     routes::VersionNumber,
 };
-use crate::{
-    registry::{
-        Code, Command, Compatibility, Content, Digest, Mode, Registration, Reply, Subject, Version,
-        annotations,
-        contexts::unqualified,
-        inheritance::{Fit, Inheritance},
-        unsupported::unsupported_settings,
-    },
-    sorted::StableSort,
+use crate::registry::{
+    Code, Command, Compatibility, Content, Digest, Mode, Registration, Reply, Subject, Version,
+    annotations,
+    contexts::unqualified,
+    inheritance::{Fit, Inheritance},
+    unsupported::unsupported_settings,
 };
 
 /// The fields of a request that edit the schema in Confluent's registry.
@@ -273,7 +270,7 @@ impl<'a, H: Host> Proposal<'a, H> {
         if normalize {
             content
                 .references
-                .stable_sort_by(|left, right| left.name.cmp(&right.name));
+                .sort_by(|left, right| left.name.cmp(&right.name));
         }
         let (mut resolver, mut references) = (Resolver::new(request), Vec::new());
         for reference in &mut content.references {

@@ -1,10 +1,9 @@
 //! Loads the references of a schema, and parses it on a worker.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Host, Permission, Result, Schema, request::Request};
-use crate::{
-    registry::{Code, Content, Error, Reference, Version, contexts::unqualified},
-    sorted::{SortedMap, SortedSet},
-};
+use crate::registry::{Code, Content, Error, Reference, Version, contexts::unqualified};
 
 /// Both include indirect references.
 const REFERENCES_MAX: usize = 500;
@@ -13,14 +12,14 @@ const REFERENCED_BYTES_MAX: usize = 4 << 20;
 /// Remembers each reference's version for one check, so that the registration can name what was checked.
 pub(super) struct Resolver<'a, H> {
     request: &'a Request<'a, H>,
-    versions: SortedMap<(String, i32), Version>,
+    versions: BTreeMap<(String, i32), Version>,
 }
 
 impl<'a, H: Host> Resolver<'a, H> {
     pub(super) const fn new(request: &'a Request<'a, H>) -> Self {
         Self {
             request,
-            versions: SortedMap::new(),
+            versions: BTreeMap::new(),
         }
     }
 
@@ -64,7 +63,7 @@ impl<'a, H: Host> Resolver<'a, H> {
             .rev()
             .map(|it| (it.clone(), None))
             .collect();
-        let (mut dependencies, mut names, mut bytes) = (Vec::new(), SortedSet::new(), 0);
+        let (mut dependencies, mut names, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
         while let Some((reference, text)) = stack.pop() {
             if let Some(text) = text {
                 dependencies.push((reference.name, text));

@@ -9,7 +9,10 @@ mod entry;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::VecDeque, ops::Range};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+};
 
 use bytes::Bytes;
 
@@ -18,7 +21,6 @@ use super::{Store, StoreError, StoreResult, keys::ObjectName};
 use crate::{
     capacity::{Capacity, LongWaits},
     planted::{Planted, PlantedSet},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -81,12 +83,12 @@ pub(crate) struct Cache<T> {
     unreadable_ms: u64,
     bytes_max: usize,
     bytes: usize,
-    entries: SortedMap<CacheKey, Entry<T>>,
+    entries: BTreeMap<CacheKey, Entry<T>>,
     /// Each with whether a missing object is lost.
-    downloads: SortedMap<u64, (CacheKey, bool)>,
+    downloads: BTreeMap<u64, (CacheKey, bool)>,
     /// The keys of `queued`, in the order in which they start.
     queue: VecDeque<CacheKey>,
-    queued: SortedMap<CacheKey, Queued>,
+    queued: BTreeMap<CacheKey, Queued>,
     long_waits: LongWaits,
 }
 
@@ -103,10 +105,10 @@ impl<T: Clone> Cache<T> {
             unreadable_ms,
             bytes_max: capacity.size_within(planted, bytes_max),
             bytes: 0,
-            entries: SortedMap::new(),
-            downloads: SortedMap::new(),
+            entries: BTreeMap::new(),
+            downloads: BTreeMap::new(),
             queue: VecDeque::new(),
-            queued: SortedMap::new(),
+            queued: BTreeMap::new(),
             long_waits: LongWaits::default(),
         }
     }

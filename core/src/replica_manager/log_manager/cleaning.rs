@@ -73,8 +73,9 @@ impl CleanerSchedule {
             self.scan = is_enabled(env.cluster()).then(SlotScan::default);
         }
         if let Some(scan) = &mut self.scan {
-            let is_compacted =
-                |it: &Partition| it.log().config().compact && !it.log().is_uncreated();
+            let is_compacted = |it: &Partition| {
+                it.log().config().cleanup_policy.compact && !it.log().is_uncreated()
+            };
             let slots = scan.next_slice(partitions, env.io.planted);
             (self.queue)
                 .extend(slots.filter(|slot| partitions.get(*slot).is_some_and(is_compacted)));

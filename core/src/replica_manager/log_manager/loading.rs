@@ -13,7 +13,6 @@ use crate::{
     },
     replica_manager::Provenance,
     replication::Partitions,
-    sorted::StableSort,
     storage::StorageQueue,
 };
 
@@ -197,7 +196,7 @@ impl LogManager {
             (entries.iter_mut()).find(|entry| entry.name.eq_ignore_ascii_case(&own))
         {
             entry.name = own;
-            entries.stable_sort_by(|one, other| one.name.cmp(&other.name));
+            entries.sort_by(|one, other| one.name.cmp(&other.name));
         }
     }
 

@@ -16,7 +16,7 @@ mod stray_directories;
 mod truncations;
 mod unflushed_topics;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use rand_chacha::{ChaCha12Rng, rand_core::Rng};
 
@@ -42,7 +42,6 @@ use crate::{
     },
     planted::Planted,
     replication::{Partitions, SlotId, TopicIdPartition},
-    sorted::SortedMap,
     storage::{Completion, FilePath, Owner, StorageFault},
     time::Instant,
 };
@@ -59,7 +58,7 @@ pub(crate) struct LogManager {
     phase: Phase,
     /// The directory as it was at startup; empty once all partitions are added.
     found: Found,
-    checkpointed: SortedMap<TopicPartition, Checkpointed>,
+    checkpointed: BTreeMap<TopicPartition, Checkpointed>,
     checkpoints: Checkpoints,
     flushed_offsets: FlushedOffsets,
     log_starts: LogStarts<SlotId>,
@@ -84,7 +83,7 @@ impl LogManager {
         Self {
             phase: Phase::Running,
             found: Found::default(),
-            checkpointed: SortedMap::new(),
+            checkpointed: BTreeMap::new(),
             checkpoints: Checkpoints::new(LOG_DIR, root.clone()),
             flushed_offsets: FlushedOffsets::new(LOG_DIR, &root),
             log_starts: LogStarts::default(),
@@ -280,7 +279,6 @@ impl LogManager {
     pub(super) fn truncate_logs(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) -> bool {
         let mut busy = false;
         for log in self.flushed_offsets.take_lowered() {
-            let log = TopicIdPartition::from(log);
             self.removals.on_reset(log);
             self.truncations.on_flushed_offset_lowered(log);
         }

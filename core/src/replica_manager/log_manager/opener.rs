@@ -3,14 +3,14 @@
 //! A log normally opens on first use. Unused logs must open too: for retention, and after a crash so that the next shutdown can be
 //! clean. They queue here, so that ten thousand recoveries do not start at once.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
-use crate::{capacity::Capacity, planted::PlantedSet, replication::SlotId, sorted::SortedSet};
+use crate::{capacity::Capacity, planted::PlantedSet, replication::SlotId};
 
 #[derive(Debug, Default)]
 pub(super) struct Opener {
     waiting: VecDeque<SlotId>,
-    opening: SortedSet<SlotId>,
+    opening: BTreeSet<SlotId>,
 }
 
 impl Opener {

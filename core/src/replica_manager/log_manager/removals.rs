@@ -3,20 +3,21 @@
 //! Unlike a deleted topic, the partition may come back with the same topic id. Its flushed offset is therefore durably reset before
 //! its directory goes; otherwise a later start would take the missing records for corruption.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Env, LogManager};
 use crate::{
     ids::{TopicIdPartition, Uuid},
     planted::Planted,
     replication::{Partitions, SlotId},
-    sorted::{SortedMap, SortedSet},
     storage::FilePath,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Removals {
-    resetting: SortedMap<TopicIdPartition, (SlotId, FilePath)>,
+    resetting: BTreeMap<TopicIdPartition, (SlotId, FilePath)>,
     /// Those whose flushed offset is durably reset.
-    reset: SortedSet<TopicIdPartition>,
+    reset: BTreeSet<TopicIdPartition>,
 }
 
 impl Removals {
@@ -143,6 +144,6 @@ mod tests {
         };
         removals.on_topic_deleted(deleted.topic_id);
         assert!(!removals.contains(deleted) && removals.contains(other));
-        assert_eq!(removals.reset, SortedSet::from([other]));
+        assert_eq!(removals.reset, BTreeSet::from([other]));
     }
 }

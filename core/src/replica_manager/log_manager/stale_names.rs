@@ -4,10 +4,11 @@
 //! offset would make recovery report corruption, and the high watermark would commit uncommitted records. A new partition
 //! therefore waits until three checkpoints are rewritten and the old directory is durably renamed.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::{
     ids::{TopicIdPartition, TopicPartition},
     logdir::CheckpointKind,
-    sorted::{SortedMap, SortedSet},
     storage::FULL_DISK_PAUSE_MS,
     time::Instant,
 };
@@ -37,10 +38,10 @@ struct Stale {
 
 #[derive(Debug, Default)]
 pub(super) struct StaleNames {
-    names: SortedMap<TopicPartition, Stale>,
+    names: BTreeMap<TopicPartition, Stale>,
     /// The checkpoints that some name is still in. This and `free` are read after every input, so they are not computed.
     wanted: Vec<CheckpointKind>,
-    free: SortedSet<TopicPartition>,
+    free: BTreeSet<TopicPartition>,
     retry_at: Option<Instant>,
     /// The number of names that a new partition waits for.
     successors: usize,

@@ -8,7 +8,10 @@
 //! A name alone proves nothing: `backup-2024` may be the operator's. A directory is renamed only if a checkpoint or its
 //! `partition.metadata` shows that it is a partition's, or if a partition of the cluster has its name.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{Env, LogManager, random_id};
 use crate::{
@@ -18,7 +21,6 @@ use crate::{
     log::{partition_metadata, set_aside_name},
     logdir::names,
     replication::{ForeignDirectory, Partitions},
-    sorted::{SortedMap, SortedSet},
     storage::{
         Completion, EntryKind, FULL_DISK_PAUSE_MS, FaultKind, FileOp, FilePath, OpId, Owner,
         ReadFile, ReadProgress, StorageFault, StorageQueue,
@@ -40,7 +42,7 @@ struct Move {
 
 #[derive(Debug, Default)]
 pub(super) struct StrayDirectories {
-    moving: SortedMap<OpId, Move>,
+    moving: BTreeMap<OpId, Move>,
     /// Renamed, but a power loss may still undo that.
     moved: Vec<Move>,
     syncing: Option<(OpId, Vec<Move>)>,
@@ -48,7 +50,7 @@ pub(super) struct StrayDirectories {
     waiting: Vec<Move>,
     retry_at: Option<Instant>,
     /// Directories that have the name of a partition, and are not known to be one.
-    unknown: SortedSet<TopicPartition>,
+    unknown: BTreeSet<TopicPartition>,
     /// Reads the `partition.metadata` of one of them, in the order of their names.
     probe: Option<(TopicPartition, ReadFile)>,
 }

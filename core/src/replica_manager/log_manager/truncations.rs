@@ -9,12 +9,10 @@
 //! | writing | written, once it is durable; wanted, if the write fails |
 //! | written | truncation, once the flushed offset is lowered too |
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::{
-    ids::TopicIdPartition,
-    replication::SlotId,
-    sorted::{SortedMap, SortedSet},
-    storage::FULL_DISK_PAUSE_MS,
-    time::Instant,
+    ids::TopicIdPartition, replication::SlotId, storage::FULL_DISK_PAUSE_MS, time::Instant,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +31,7 @@ struct PendingTruncation {
 
 #[derive(Debug, Default)]
 pub(super) struct PendingTruncations {
-    truncations: SortedMap<SlotId, PendingTruncation>,
+    truncations: BTreeMap<SlotId, PendingTruncation>,
     retry_at: Option<Instant>,
 }
 
@@ -124,8 +122,8 @@ impl PendingTruncations {
 pub(super) struct AwaitedCheckpoint {
     /// An entry has changed since the last write, although no log waits for that.
     pub(super) is_outdated: bool,
-    wanted: SortedSet<SlotId>,
-    writing: SortedSet<SlotId>,
+    wanted: BTreeSet<SlotId>,
+    writing: BTreeSet<SlotId>,
     retry_at: Option<Instant>,
 }
 
@@ -160,7 +158,7 @@ impl AwaitedCheckpoint {
     }
 
     /// Takes the logs that the completed write included.
-    pub(super) fn finish(&mut self) -> SortedSet<SlotId> {
+    pub(super) fn finish(&mut self) -> BTreeSet<SlotId> {
         std::mem::take(&mut self.writing)
     }
 
@@ -245,12 +243,12 @@ mod tests {
         starts.want(slot(1));
         starts.begin();
         starts.want(slot(0));
-        assert_eq!(starts.finish(), SortedSet::from([slot(1)]));
+        assert_eq!(starts.finish(), BTreeSet::from([slot(1)]));
         starts.begin();
         starts.failed(Instant::ORIGIN);
         assert!(!starts.is_due(Instant::ORIGIN));
         assert!(starts.is_due(starts.deadline().unwrap()));
         starts.begin();
-        assert_eq!(starts.finish(), SortedSet::from([slot(0)]));
+        assert_eq!(starts.finish(), BTreeSet::from([slot(0)]));
     }
 }

@@ -4,13 +4,14 @@
 //! runs `replicated`, and stays listed until its replicas here are durable, flushed and in the ISR. The file has a version
 //! line, a topic id per line, and a checksum.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::LOG_DIR;
 use crate::{
     ids::Uuid,
     replication::Partitions,
-    sorted::SortedSet,
     storage::{
         AtomicFile, Completion, FaultKind, FilePath, OpId, ReadFile, ReadProgress, StorageFault,
         StorageQueue,
@@ -23,9 +24,9 @@ const FILE_BYTES_MAX: u32 = 32 << 20;
 #[derive(Debug)]
 pub(in crate::replica_manager) struct UnflushedTopics {
     path: FilePath,
-    listed: SortedSet<Uuid>,
+    listed: BTreeSet<Uuid>,
     /// Listed topics that are now durable or deleted.
-    leaving: SortedSet<Uuid>,
+    leaving: BTreeSet<Uuid>,
     reading: Option<ReadFile>,
     /// A read has failed. One retry keeps a transient error from listing every topic, which can hold up an election.
     has_read_failed: bool,
@@ -39,8 +40,8 @@ impl UnflushedTopics {
     pub(super) fn new(root: &FilePath) -> Self {
         Self {
             path: root.join(FILE_NAME),
-            listed: SortedSet::new(),
-            leaving: SortedSet::new(),
+            listed: BTreeSet::new(),
+            leaving: BTreeSet::new(),
             reading: None,
             has_read_failed: false,
             writing: None,
@@ -138,13 +139,13 @@ impl UnflushedTopics {
     }
 }
 
-fn encode(topics: &SortedSet<Uuid>) -> Bytes {
+fn encode(topics: &BTreeSet<Uuid>) -> Bytes {
     let lines = topics.iter().map(|id| format!("{id}\n"));
     let body: String = std::iter::once("0\n".to_owned()).chain(lines).collect();
     format!("{body}{:08x}\n", crc32c::crc32c(body.as_bytes())).into()
 }
 
-fn parse(bytes: &[u8]) -> Option<SortedSet<Uuid>> {
+fn parse(bytes: &[u8]) -> Option<BTreeSet<Uuid>> {
     let lines = std::str::from_utf8(bytes).ok()?.lines();
     let topics = lines.filter_map(Uuid::from_base64).collect();
     (encode(&topics) == bytes).then_some(topics)
@@ -156,11 +157,11 @@ mod tests {
 
     #[test]
     fn file_reads_back_and_any_corruption_is_noticed() {
-        let topics = SortedSet::from([Uuid([7; 16]), Uuid([9; 16])]);
+        let topics = BTreeSet::from([Uuid([7; 16]), Uuid([9; 16])]);
         let bytes = encode(&topics);
         assert!(bytes.starts_with(b"0\nBwcHBwcHBwcHBwcHBwcHBw\nCQkJCQkJCQkJCQkJCQkJCQ\n"));
         assert_eq!(parse(&bytes), Some(topics));
-        assert_eq!(parse(&encode(&SortedSet::new())), Some(SortedSet::new()));
+        assert_eq!(parse(&encode(&BTreeSet::new())), Some(BTreeSet::new()));
         for at in 0..bytes.len() {
             let mut flipped = bytes.to_vec();
             flipped[at] ^= 1;

@@ -1,5 +1,7 @@
 //! Finds the uploads and the log start whose commits a forced quorum lost. The records may have left every disk.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 
 use super::leader::Leader;
@@ -18,14 +20,13 @@ use crate::{
         keys::{Keys, ObjectName},
     },
     replication::{Partition, SlotId, Tiers},
-    sorted::{SortedMap, SortedSet},
 };
 
 /// The partitions that search the store, and the requests that they wait for.
 #[derive(Debug, Default)]
 pub(super) struct Searches {
-    waiting: SortedSet<SlotId>,
-    requests: SortedMap<u64, SlotId>,
+    waiting: BTreeSet<SlotId>,
+    requests: BTreeMap<u64, SlotId>,
 }
 
 impl Searches {
@@ -36,7 +37,7 @@ impl Searches {
     pub(super) fn run(
         &mut self,
         store: &mut Store,
-        leaders: &mut SortedMap<SlotId, Leader>,
+        leaders: &mut BTreeMap<SlotId, Leader>,
         planted: PlantedSet,
     ) {
         while !self.waiting.is_empty()
@@ -53,7 +54,7 @@ impl Searches {
     pub(super) fn on_result(
         &mut self,
         store: &Store,
-        leaders: &mut SortedMap<SlotId, Leader>,
+        leaders: &mut BTreeMap<SlotId, Leader>,
         id: u64,
         result: &StoreResult,
     ) -> Option<SlotId> {
@@ -70,7 +71,7 @@ enum Step {
     /// Only the manifest's backups know a log start that no upload followed. The objects below it may be gone.
     ListBackups(Vec<String>),
     ReadBackups(Vec<String>),
-    List(String, SortedSet<ObjectName>),
+    List(String, BTreeSet<ObjectName>),
     Read(Chain, Option<ObjectName>),
 }
 
@@ -183,9 +184,9 @@ impl Adoption {
         match &mut self.step {
             Step::ReadBackups(left) if left.is_empty() => {
                 self.step = if self.has_gap {
-                    Step::List(String::new(), SortedSet::new())
+                    Step::List(String::new(), BTreeSet::new())
                 } else {
-                    Step::Read(Chain::new(self.header, SortedSet::new()), None)
+                    Step::Read(Chain::new(self.header, BTreeSet::new()), None)
                 }
             }
             Step::Read(chain, next) => *next = chain.next_index(self.manifest.end()),
@@ -235,7 +236,7 @@ mod tests {
             local_start: 20,
             has_gap: true,
             epoch: Epoch(FORCED_EPOCH_SKIP + 4),
-            step: Step::List(String::new(), SortedSet::new()),
+            step: Step::List(String::new(), BTreeSet::new()),
             request: Some(1),
         };
         let keys = Keys::new("c");
@@ -244,7 +245,7 @@ mod tests {
         let Step::List(_, names) = adoption.step else {
             panic!("the listing goes on")
         };
-        assert_eq!(names, SortedSet::from([earlier.name()]));
+        assert_eq!(names, BTreeSet::from([earlier.name()]));
     }
 
     /// Its one segment, of the offsets 10 to 19, was written after a forced quorum.

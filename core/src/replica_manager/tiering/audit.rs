@@ -1,6 +1,9 @@
 //! Walks the remote segments of the partitions that this broker leads, at a bounded rate, and remembers the lost ones.
 
-use std::ops::{Bound, Range};
+use std::{
+    collections::BTreeMap,
+    ops::{Bound, Range},
+};
 
 use rand::Rng;
 
@@ -10,7 +13,6 @@ use crate::{
     ids::{NodeId, Offset, TopicPartition},
     protocol::health::{Condition, ConditionKind},
     replication::{Partitions, SlotId, Tiers},
-    sorted::SortedMap,
 };
 
 const LOSSES_MAX: usize = 10_000;
@@ -37,7 +39,7 @@ impl Audit {
         &mut self,
         rng: &mut impl Rng,
         partitions: &Partitions,
-        leaders: &SortedMap<SlotId, T>,
+        leaders: &BTreeMap<SlotId, T>,
     ) {
         if leaders.is_empty() || std::mem::replace(&mut self.has_begun, true) {
             return;
@@ -120,7 +122,7 @@ struct Loss {
 /// The segments with a missing or corrupt object, by partition and base offset.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
-    all: SortedMap<Position, Loss>,
+    all: BTreeMap<Position, Loss>,
     rechecks: usize,
     has_changed: bool,
 }

@@ -1,6 +1,6 @@
 //! Uploads what a restore needs besides the records: the metadata without its secrets, the manifests, the offsets of groups, and the schemas.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
@@ -25,7 +25,6 @@ use crate::{
     },
     replica_manager::Env,
     replication::Partitions,
-    sorted::{SortedMap, SortedSet},
 };
 
 /// Brokers other than the housekeeper back the metadata up once in this many ticks, in case that one cannot.
@@ -53,7 +52,7 @@ enum Series {
 pub(super) struct Backups {
     due: VecDeque<Series>,
     uploading: Option<PendingUpload>,
-    uploaded: SortedMap<Series, String>,
+    uploaded: BTreeMap<Series, String>,
     /// The metadata's end at its last backup, not counting claims, which no backup has.
     metadata_end: Option<u64>,
     /// One backup per tick is read back, so that a lost one is uploaded again.
@@ -62,13 +61,13 @@ pub(super) struct Backups {
     is_check_due: bool,
     ticks: u64,
     /// The tiered partitions in this broker's last metadata backup, and in the one that it is uploading.
-    covered: [SortedSet<TopicIdPartition>; 2],
+    covered: [BTreeSet<TopicIdPartition>; 2],
     /// An upload has asked for a metadata backup since the last tick.
     is_demanded: bool,
     /// The generation, the start and the last base of the manifests of the partitions that this broker leads.
-    manifests: SortedMap<TopicIdPartition, (u32, Offset, Option<Offset>)>,
+    manifests: BTreeMap<TopicIdPartition, (u32, Offset, Option<Offset>)>,
     /// Those that are uploaded now, and after the next tick.
-    changed: [SortedSet<TopicIdPartition>; 2],
+    changed: [BTreeSet<TopicIdPartition>; 2],
     retained: Retained,
     /// Where the remote log starts in the manifest that is being uploaded.
     next_start: Offset,
@@ -332,7 +331,7 @@ fn manifest(image: &MetadataImage, partition: TopicIdPartition) -> Option<Vec<By
     Some(fields)
 }
 
-fn metadata(cluster: &Cluster, tiered: &mut SortedSet<TopicIdPartition>) -> Vec<Bytes> {
+fn metadata(cluster: &Cluster, tiered: &mut BTreeSet<TopicIdPartition>) -> Vec<Bytes> {
     let (image, mut fields) = (cluster.image(), Vec::new());
     tiered.clear();
 

@@ -1,6 +1,9 @@
 //! Reads remote segments back, before their local deletion and in the background audit, and uploads lost ones again.
 
-use std::{collections::VecDeque, ops::Bound};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Bound,
+};
 
 use super::{
     audit::{Audit, Losses},
@@ -19,7 +22,6 @@ use crate::{
     remote::StoreResult,
     replica_manager::Env,
     replication::{Partition, Partitions, SlotId, Tiers},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -48,14 +50,14 @@ struct Check {
 
 #[derive(Debug, Default)]
 pub(super) struct Checks {
-    due: SortedMap<SlotId, Due>,
+    due: BTreeMap<SlotId, Due>,
     /// The partitions whose next segment awaits its check, in turn.
     queue: VecDeque<SlotId>,
     /// Those that are queued, or whose check runs or has failed since the last tick.
-    busy: SortedSet<SlotId>,
+    busy: BTreeSet<SlotId>,
     failed: Vec<SlotId>,
     /// By partition and base offset.
-    running: SortedMap<(SlotId, Offset), Check>,
+    running: BTreeMap<(SlotId, Offset), Check>,
     pub(super) audit: Audit,
     pub(super) losses: Losses,
     rewritten: Vec<(SlotId, RemoteSegmentV1)>,
@@ -202,7 +204,7 @@ impl Checks {
         &mut self,
         env: &mut Env<'_>,
         partitions: &mut Partitions,
-        leaders: &SortedMap<SlotId, Leader>,
+        leaders: &BTreeMap<SlotId, Leader>,
         log_starts: &mut LogStarts<SlotId>,
     ) -> Vec<SlotId> {
         let mut reads: usize = self

@@ -148,7 +148,9 @@ impl Leader {
         }
         let Some(config) = tiers.config() else { return };
         self.delete_before(tiers.start());
-        if std::mem::take(&mut self.is_retention_due) && partition.settings().log.delete {
+        if std::mem::take(&mut self.is_retention_due)
+            && partition.settings().log.cleanup_policy.delete
+        {
             self.expire(env, partition, config);
         }
         if partition.high_watermark() <= self.due_end.max(tiers.pending_start()) {

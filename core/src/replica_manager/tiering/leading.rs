@@ -1,6 +1,6 @@
 //! Reviews the partitions that this broker leads, and runs their uploads.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::{
     Env, Leader, Reviews, Tiering, leader,
@@ -14,21 +14,20 @@ use crate::{
     planted::Planted,
     remote::StoreOp,
     replication::{ByteRateLimiter, Partition, PartitionState, Partitions, SlotId, Tiers},
-    sorted::SortedMap,
 };
 
 #[derive(Debug)]
 pub(super) struct Uploads {
     /// Partitions that wait to upload, in turn.
     queue: VecDeque<SlotId>,
-    pub(super) running: SortedMap<SlotId, Upload>,
+    pub(super) running: BTreeMap<SlotId, Upload>,
     throttle: ByteRateLimiter,
 }
 
 impl Uploads {
     pub(super) const NEW: Self = Self {
         queue: VecDeque::new(),
-        running: SortedMap::new(),
+        running: BTreeMap::new(),
         throttle: ByteRateLimiter::NEW,
     };
 }
@@ -211,7 +210,9 @@ fn plan_next_review(reviews: &mut Reviews, (slot, partition): (SlotId, &Partitio
         return reviews.at_next_tick(slot);
     }
     let tiers = Tiers::of(partition);
-    let config = tiers.config().filter(|_| partition.settings().log.delete);
+    let config = tiers
+        .config()
+        .filter(|_| partition.settings().log.cleanup_policy.delete);
     reviews.at_expiry(
         slot,
         config.and_then(|it| expiry_ms(&tiers.manifest().segments().next()?, it)),

@@ -20,7 +20,10 @@ mod settings;
 mod sweep;
 mod upload;
 
-use std::ops::Bound;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 pub(crate) use self::backup::CoordinatorState;
 use self::{
@@ -42,7 +45,6 @@ use crate::{
     protocol::health::Condition,
     remote::{StoreResult, keys::Keys},
     replication::{Partitions, SlotId, Tiers},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -55,8 +57,8 @@ pub(crate) struct Tiering {
     /// `None` until the broker has a store or a tiered partition.
     next_tick: Option<Instant>,
     /// The replicas that are tiered, or once were.
-    replicas: SortedSet<SlotId>,
-    leaders: SortedMap<SlotId, Leader>,
+    replicas: BTreeSet<SlotId>,
+    leaders: BTreeMap<SlotId, Leader>,
     to_review: Reviews,
     uploads: Uploads,
     proposals: Proposals,
@@ -76,8 +78,8 @@ impl Tiering {
         Self {
             settings: Settings::default(),
             next_tick: None,
-            replicas: SortedSet::new(),
-            leaders: SortedMap::new(),
+            replicas: BTreeSet::new(),
+            leaders: BTreeMap::new(),
             to_review: Reviews::default(),
             uploads: Uploads::NEW,
             proposals: Proposals::default(),

@@ -2,6 +2,8 @@
 //!
 //! Sweeps and replicas decide by any earlier committed image, and a deposed leader's uploads go on.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
@@ -15,7 +17,6 @@ use crate::{
     ids::{Offset, TopicIdPartition},
     planted::{Planted, PlantedSet},
     remote::{chain::Chain, format::Index, keys::ObjectName, tests::index},
-    sorted::{SortedMap, SortedSet},
     test_model::{assert_finds, assert_holds, require},
     time::Timestamp,
 };
@@ -31,7 +32,7 @@ struct Model {
     /// Every committed image, the latest last.
     images: Vec<MetadataImage>,
     /// Each object, with its content if it is an index.
-    store: SortedMap<ObjectName, Option<Index>>,
+    store: BTreeMap<ObjectName, Option<Index>>,
     uploads: Vec<Upload>,
     leader_epoch: i32,
     attempts: u64,
@@ -147,7 +148,7 @@ impl Model {
 
     /// Rebuilds the remote log from a listing, as after the loss of the metadata. Returns the offsets that it has without a gap.
     fn rebuild(&self) -> std::ops::Range<Offset> {
-        let listed: SortedSet<ObjectName> = self.store.keys().copied().collect();
+        let listed: BTreeSet<ObjectName> = self.store.keys().copied().collect();
         let mut chain = Chain::new(self.latest().header(self.key), listed);
         while let Some(name) = chain.next_index(0) {
             chain.on_index(self.store[&name].as_ref());
@@ -164,7 +165,7 @@ fn case(rng: &mut ChaCha8Rng, planted: PlantedSet) -> Result<(), String> {
     let mut model = Model {
         key: index(0..1, 0, 0).log.key(),
         images: Vec::new(),
-        store: SortedMap::new(),
+        store: BTreeMap::new(),
         uploads: Vec::new(),
         leader_epoch: 0,
         attempts: 0,

@@ -1,12 +1,13 @@
 //! Downloads the producer state for new leaders whose logs start at the end of the remote log.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::Env;
 use crate::{
     remote::cache::{Miss, RETRY_MS},
     replication::{Partitions, SlotId, Tiers},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -15,7 +16,7 @@ const WAIT_MS: u64 = 30_000;
 
 #[derive(Debug, Default)]
 pub(super) struct ProducerDownloads {
-    deadlines: SortedMap<SlotId, Instant>,
+    deadlines: BTreeMap<SlotId, Instant>,
     retry_at: Option<Instant>,
 }
 

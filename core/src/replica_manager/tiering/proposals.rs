@@ -1,6 +1,6 @@
 //! The partitions whose changes of the remote log are on their way to the controller.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::leader::Leader;
 use crate::{
@@ -9,7 +9,6 @@ use crate::{
     ids::Epoch,
     replica_manager::Env,
     replication::{Partitions, SlotId},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -17,7 +16,7 @@ const RESEND_MS: u64 = 500;
 
 #[derive(Debug, Default)]
 pub(super) struct Proposals {
-    unsent: SortedSet<SlotId>,
+    unsent: BTreeSet<SlotId>,
     /// Proposals that the metadata may not show, and when to check.
     sent: VecDeque<(Instant, Vec<SlotId>)>,
 }
@@ -35,7 +34,7 @@ impl Proposals {
         &mut self,
         env: &Env<'_>,
         partitions: &Partitions,
-        leaders: &SortedMap<SlotId, Leader>,
+        leaders: &BTreeMap<SlotId, Leader>,
     ) -> Vec<(Epoch, Record)> {
         let count = Capacity::TieringProposals.fit(env.io.planted, self.unsent.len());
         let slots: Vec<SlotId> = std::iter::from_fn(|| self.unsent.pop_first())
@@ -75,7 +74,7 @@ mod tests {
     fn sent_proposal_is_looked_at_again_since_it_may_be_lost() {
         let (mut proposals, slot) = (Proposals::default(), SlotId::of(Owner(64)).unwrap());
         proposals.add(slot);
-        without_metadata(|env| proposals.take(env, &Partitions::new(Owner(2)), &SortedMap::new()));
+        without_metadata(|env| proposals.take(env, &Partitions::new(Owner(2)), &BTreeMap::new()));
         assert_eq!(proposals.pop_unconfirmed(Instant::ORIGIN), None);
         let later = Instant::ORIGIN.plus_millis(RESEND_MS);
         assert_eq!(proposals.pop_unconfirmed(later), Some(vec![slot]));

@@ -3,9 +3,10 @@
 //!
 //! A full store rejects that backup, and only their deletion makes room. So a backup that keeps failing releases them too.
 
+use std::collections::BTreeMap;
+
 use crate::{
     ids::{Offset, TopicIdPartition},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -25,8 +26,8 @@ struct Failures {
 #[derive(Debug, Default)]
 pub(super) struct Retained {
     /// Where each remote log starts in this broker's last backup of its manifest.
-    starts: SortedMap<TopicIdPartition, Offset>,
-    failures: SortedMap<TopicIdPartition, Failures>,
+    starts: BTreeMap<TopicIdPartition, Offset>,
+    failures: BTreeMap<TopicIdPartition, Failures>,
 }
 
 impl Retained {

@@ -1,18 +1,16 @@
 //! Which partitions need a review, and when. An idle one needs none until it changes or a segment expires.
 
-use crate::{
-    replication::SlotId,
-    sorted::{SortedMap, SortedSet},
-    time::Timestamp,
-};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{replication::SlotId, time::Timestamp};
 
 #[derive(Debug, Default)]
 pub(super) struct Reviews {
-    now: SortedSet<SlotId>,
-    next_tick: SortedSet<SlotId>,
+    now: BTreeSet<SlotId>,
+    next_tick: BTreeSet<SlotId>,
     /// By the wall clock, which the time of retention never passes.
-    by_expiry: SortedSet<(i64, SlotId)>,
-    expiries: SortedMap<SlotId, i64>,
+    by_expiry: BTreeSet<(i64, SlotId)>,
+    expiries: BTreeMap<SlotId, i64>,
 }
 
 impl Reviews {
@@ -45,7 +43,7 @@ impl Reviews {
     }
 
     /// Returns the partitions that are due.
-    pub(super) fn tick(&mut self, now: Timestamp) -> &SortedSet<SlotId> {
+    pub(super) fn tick(&mut self, now: Timestamp) -> &BTreeSet<SlotId> {
         self.now.append(&mut self.next_tick);
         let expired = self
             .by_expiry

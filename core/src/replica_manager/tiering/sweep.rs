@@ -1,5 +1,7 @@
 //! Lists objects, and deletes those that no present or future metadata can refer to.
 
+use std::collections::BTreeSet;
+
 use super::backup::Backups;
 use crate::{
     capacity::Capacity,
@@ -10,7 +12,6 @@ use crate::{
         keys::{Keys, backup_series, manifest_topic},
     },
     replica_manager::Env,
-    sorted::SortedSet,
     time::Instant,
 };
 
@@ -35,13 +36,13 @@ struct Sweep {
 
 #[derive(Debug, Default)]
 pub(super) struct Sweeper {
-    prefixes: SortedSet<String>,
+    prefixes: BTreeSet<String>,
     /// Retried or resumed at the next tick.
-    failed: SortedSet<String>,
+    failed: BTreeSet<String>,
     current: Sweep,
     /// The last key of the full sweep, if that has yielded.
     resume_after: String,
-    deletes: SortedSet<u64>,
+    deletes: BTreeSet<u64>,
     next_full_sweep: Instant,
     /// Failures in a row. Sporadic ones must not limit the work of a tick.
     failed_lists: usize,

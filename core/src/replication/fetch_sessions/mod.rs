@@ -11,13 +11,12 @@
 //! | the session's epoch | the session continues with the next epoch |
 //! | any other epoch, or an unknown session | an error; the client sends a full fetch |
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 
 use crate::{
     capacity::Capacity,
     ids::{ConnectionId, Offset},
     planted::PlantedSet,
-    sorted::{self, SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -53,7 +52,7 @@ struct Session<K, W> {
     by_topic_id: bool,
     created: Instant,
     last_used: Instant,
-    entries: SortedMap<K, Entry<W>>,
+    entries: BTreeMap<K, Entry<W>>,
     /// The partitions to read, oldest first. May include removed ones, and ones that are no longer due.
     due: VecDeque<K>,
     /// The size in this session's key in the evictable sets.
@@ -66,15 +65,15 @@ type EvictionKey = (bool, usize, i32);
 /// The broker's fetch sessions, indexed by partition and by eviction order.
 #[derive(Debug)]
 pub struct FetchSessions<K, W> {
-    sessions: SortedMap<i32, Session<K, W>>,
-    last_used: SortedSet<(Instant, i32)>,
+    sessions: BTreeMap<i32, Session<K, W>>,
+    last_used: BTreeSet<(Instant, i32)>,
     /// Sessions that a new follower session may evict.
-    for_followers: SortedSet<EvictionKey>,
+    for_followers: BTreeSet<EvictionKey>,
     /// Sessions that any new session may evict.
-    for_all: SortedSet<EvictionKey>,
-    watchers: SortedMap<K, SortedSet<i32>>,
+    for_all: BTreeSet<EvictionKey>,
+    watchers: BTreeMap<K, BTreeSet<i32>>,
     /// Which sessions each connection used last.
-    readers: SortedSet<(ConnectionId, i32)>,
+    readers: BTreeSet<(ConnectionId, i32)>,
     slots_max: usize,
     /// The entries of all sessions.
     partitions: usize,
@@ -93,12 +92,12 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
     #[must_use]
     pub const fn new(slots_max: usize) -> Self {
         Self {
-            sessions: SortedMap::new(),
-            last_used: SortedSet::new(),
-            for_followers: SortedSet::new(),
-            for_all: SortedSet::new(),
-            watchers: SortedMap::new(),
-            readers: SortedSet::new(),
+            sessions: BTreeMap::new(),
+            last_used: BTreeSet::new(),
+            for_followers: BTreeSet::new(),
+            for_all: BTreeSet::new(),
+            watchers: BTreeMap::new(),
+            readers: BTreeSet::new(),
             slots_max,
             partitions: 0,
             partitions_max: Capacity::FetchSessionPartitions.default_size(),
@@ -282,7 +281,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
                     by_topic_id,
                     created: now,
                     last_used: now,
-                    entries: SortedMap::new(),
+                    entries: BTreeMap::new(),
                     due: VecDeque::new(),
                     listed_size: 0,
                 };
@@ -406,21 +405,21 @@ fn merged<K: Ord + Clone, W>(wanted: Vec<(K, W)>) -> Vec<(K, W)> {
     if wanted.len() <= 1 {
         return wanted;
     }
-    let mut indexes = SortedMap::new();
+    let mut indexes = BTreeMap::new();
     let mut merged: Vec<(K, W)> = Vec::with_capacity(wanted.len());
     for (key, wanted) in wanted {
         match indexes.entry(key.clone()) {
-            sorted::Entry::Vacant(slot) => {
+            btree_map::Entry::Vacant(slot) => {
                 slot.insert(merged.len());
                 merged.push((key, wanted));
             }
-            sorted::Entry::Occupied(slot) => merged[*slot.get()].1 = wanted,
+            btree_map::Entry::Occupied(slot) => merged[*slot.get()].1 = wanted,
         }
     }
     merged
 }
 
-fn unwatch<K: Ord>(watchers: &mut SortedMap<K, SortedSet<i32>>, key: &K, id: i32) {
+fn unwatch<K: Ord>(watchers: &mut BTreeMap<K, BTreeSet<i32>>, key: &K, id: i32) {
     if let Some(sessions) = watchers.get_mut(key) {
         sessions.remove(&id);
         if sessions.is_empty() {

@@ -3,6 +3,8 @@
 mod resigning;
 mod straggling;
 
+use std::collections::BTreeMap;
+
 use super::{
     FlushPolicy, FollowerFetch, FollowerProgress, IsrMember, IsrProposal, IsrResponse,
     KnownBrokers, ProposalId, isr::Isr, stragglers::Straggler,
@@ -10,7 +12,6 @@ use super::{
 use crate::{
     ids::{Epoch, NodeId, Offset},
     planted::{Planted, PlantedSet},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -68,7 +69,7 @@ pub struct Leadership {
     epoch_start: Offset,
     replication_factor: usize,
     isr: Isr,
-    followers: SortedMap<NodeId, FollowerProgress>,
+    followers: BTreeMap<NodeId, FollowerProgress>,
     /// The end of the records that the leader has stored as its flush policy requires.
     stored_end: Option<Offset>,
     /// The end of the records that followers may read.
@@ -163,13 +164,6 @@ impl Leadership {
         self.followers()
             .filter_map(|(node, follower)| Some((node, follower.end()?)))
             .collect()
-    }
-
-    /// Returns the flush policy that the whole ISR applies. A switch to `durable` takes effect in the next leader epoch: only then
-    /// is every follower known to report fsynced offsets only.
-    #[must_use]
-    pub const fn rule_in_force(&self) -> FlushPolicy {
-        self.flush_policy
     }
 
     /// Records that followers may stop fsyncing, for the rest of this epoch.

@@ -2,7 +2,7 @@
 
 use super::{Partition, PartitionAction, PartitionState};
 use crate::{
-    config,
+    config::LogConfig,
     ids::NodeId,
     log::{LogContext, PassBudget},
     replication::Effects,
@@ -13,7 +13,7 @@ impl Partition {
     pub(crate) fn compact(
         &mut self,
         log: &mut LogContext<'_>,
-        config: &config::LogConfig,
+        config: &LogConfig,
         budget: PassBudget,
         secret: impl FnOnce() -> [u8; 16],
         is_gone: impl Fn(NodeId) -> bool,

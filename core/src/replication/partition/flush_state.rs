@@ -25,7 +25,7 @@ pub(super) struct FlushState {
 impl FlushState {
     /// Returns whether `flush.messages` records are unflushed. As in Kafka, acknowledgements then wait for the fsync.
     pub(super) fn is_full(log: &Log, settings: &TopicSettings) -> bool {
-        log.written_end() - log.flushed_end() >= settings.flush_messages
+        log.written_end() - log.flushed_end() >= settings.log.flush_messages
     }
 
     /// Requests an fsync if one is due, or if a response `is_waiting` for it.
@@ -82,7 +82,7 @@ impl FlushState {
 
     pub(super) fn deadline(&self, settings: &TopicSettings) -> Option<Instant> {
         let oldest = self.oldest.filter(|_| !self.is_elapsed)?;
-        let due = oldest.plus_millis(u64::try_from(settings.flush_ms).unwrap_or(0));
+        let due = oldest.plus_millis(u64::try_from(settings.log.flush_ms).unwrap_or(0));
         (due != Instant::NEVER).then_some(due)
     }
 }

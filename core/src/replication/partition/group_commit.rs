@@ -1,6 +1,9 @@
 //! Routes each dirty log to the journal or to an fsync in place, and runs the journal's checkpoints.
 
-use std::{collections::VecDeque, mem::take};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    mem::take,
+};
 
 use super::{Partition, PartitionState};
 use crate::{
@@ -9,7 +12,6 @@ use crate::{
     logdir::{Flusher, Journal, JournalConfig, JournalEvent},
     planted::PlantedSet,
     replication::{Effects, SlotId},
-    sorted::{SortedMap, SortedSet},
     storage::{OpId, Owner, StorageFault, StorageQueue},
     time::Instant,
 };
@@ -39,10 +41,10 @@ pub(crate) struct GroupCommit {
     /// Whether each slot is in the queue.
     is_queued: Vec<bool>,
     /// Logs whose next batches can be journaled only after their fsync in flight.
-    after_fsync: SortedSet<SlotId>,
+    after_fsync: BTreeSet<SlotId>,
     committing: Vec<(SlotId, PendingCommit)>,
     /// Deleted partitions that the journal holds. A replay must not find a successor under their names.
-    unlinked: SortedMap<SlotId, TopicPartition>,
+    unlinked: BTreeMap<SlotId, TopicPartition>,
     is_closing: bool,
 }
 
@@ -54,9 +56,9 @@ impl GroupCommit {
             journal: None,
             queue: VecDeque::new(),
             is_queued: Vec::new(),
-            after_fsync: SortedSet::new(),
+            after_fsync: BTreeSet::new(),
             committing: Vec::new(),
-            unlinked: SortedMap::new(),
+            unlinked: BTreeMap::new(),
             is_closing: false,
         }
     }

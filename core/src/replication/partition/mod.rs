@@ -236,7 +236,7 @@ impl Partition {
     }
 
     /// Replaces the settings. A switch to `durable` applies to this replica at once, and to the whole ISR from the next leader
-    /// epoch; see [`Leadership::rule_in_force`].
+    /// epoch.
     pub fn set_settings(&mut self, settings: Arc<TopicSettings>, effects: &mut Effects) {
         self.log.set_config(Arc::clone(&settings.log));
         let durable = settings.rule == FlushPolicy::Durable && self.settings.rule != settings.rule;
@@ -399,8 +399,8 @@ impl Partition {
             }
             // Under `durable` the next append's fsync covers these files, but the cleaner cannot wait for it.
             LogEvent::SealWritten => {
-                effects.dirty |=
-                    self.settings.rule == FlushPolicy::Replicated || self.settings.log.compact;
+                effects.dirty |= self.settings.rule == FlushPolicy::Replicated
+                    || self.settings.log.cleanup_policy.compact;
             }
             LogEvent::AppendFailed { from, fault } => {
                 self.on_append_failed(log, from, fault, effects)

@@ -76,7 +76,7 @@ impl Partition {
         // The high watermark lags, so any record from before such an election may have been acknowledged.
         let predates_recovery = self.guard.predates_recovery(&self.log, from);
         let (start, first_dirty) = (self.log.start(), self.log.first_dirty_offset());
-        let is_compacted = self.log.config().compact || first_dirty > start;
+        let is_compacted = self.log.config().cleanup_policy.compact || first_dirty > start;
         if is_compacted && from > start && !truncation.fully && (is_committed || from < first_dirty)
         {
             // Compaction may have removed older values in favour of the truncated records, so fetch everything again.

@@ -10,7 +10,7 @@ mod stragglers;
 mod timers;
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
 };
 
@@ -32,7 +32,6 @@ use crate::{
     index_set::IndexSet,
     log::Log,
     planted::{Planted, PlantedSet},
-    sorted::SortedMap,
     storage::{Completion, FilePath, OpId, Owner, StorageFault, StorageQueue},
     time::{Instant, Now},
     work::visited,
@@ -59,8 +58,8 @@ struct TopicEntry {
 #[derive(Debug)]
 pub struct Partitions {
     slots: Vec<Option<Box<Partition>>>,
-    topics: SortedMap<TopicName, TopicEntry>,
-    names: SortedMap<Uuid, TopicName>,
+    topics: BTreeMap<TopicName, TopicEntry>,
+    names: BTreeMap<Uuid, TopicName>,
     group_commit: GroupCommit,
     opening: opening::OpenQueue,
     timers: timers::Timers,
@@ -70,7 +69,7 @@ pub struct Partitions {
     actions: VecDeque<(SlotId, PartitionAction)>,
     brokers: KnownBrokers,
     /// The changed brokers of which some leaders have yet to learn.
-    changed_brokers: SortedMap<NodeId, SlotScan>,
+    changed_brokers: BTreeMap<NodeId, SlotScan>,
     /// Present once the broker is stopping.
     catch_up: Option<stopping::CatchUp>,
     stragglers: Stragglers,
@@ -85,8 +84,8 @@ impl Partitions {
     pub fn new(flush_owner: Owner) -> Self {
         Self {
             slots: Vec::new(),
-            topics: SortedMap::new(),
-            names: SortedMap::new(),
+            topics: BTreeMap::new(),
+            names: BTreeMap::new(),
             group_commit: GroupCommit::new(flush_owner),
             opening: opening::OpenQueue::default(),
             timers: timers::Timers::default(),
@@ -95,7 +94,7 @@ impl Partitions {
             synced: IndexSet::default(),
             actions: VecDeque::new(),
             brokers: KnownBrokers::default(),
-            changed_brokers: SortedMap::new(),
+            changed_brokers: BTreeMap::new(),
             catch_up: None,
             stragglers: Stragglers::default(),
             config: ReplicationConfig::default(),
@@ -347,11 +346,6 @@ impl Partitions {
     }
 
     /// Takes the partitions whose flushed offset has advanced since the last call.
-    pub fn take_synced(&mut self) -> BTreeSet<SlotId> {
-        self.drain_synced().collect()
-    }
-
-    /// Like [`Self::take_synced`], without the cost of a set.
     pub(crate) fn drain_synced(&mut self) -> impl Iterator<Item = SlotId> + use<> {
         self.synced.take().into_iter().filter_map(SlotId::new)
     }

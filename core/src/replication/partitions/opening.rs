@@ -1,18 +1,17 @@
 //! Limits how many logs recover at once. One request can name every partition, and each recovery holds buffers and file descriptors.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::{Context, Partitions};
 use crate::{
     capacity::Capacity,
     planted::PlantedSet,
     replication::{Partition, PartitionState, SlotId},
-    sorted::SortedSet,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct OpenQueue {
-    running: SortedSet<SlotId>,
+    running: BTreeSet<SlotId>,
     waiting: VecDeque<SlotId>,
 }
 

@@ -1,6 +1,6 @@
 //! Extends the reads and lookups of the partition table to the remote tier.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 
@@ -20,7 +20,6 @@ use crate::{
     replication::{
         Outcome, Partition, RateLimit, RemoteRead, SlotId, Tiers, remote_reader::RemoteReader,
     },
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -45,7 +44,7 @@ pub(super) struct Remote {
     reader: RemoteReader,
     /// The offsets and aborted transactions of the last remote read.
     served: Option<(SlotId, Range<Offset>, Vec<AbortedTxn>)>,
-    lookups: SortedMap<(SlotId, ReadId), Lookup>,
+    lookups: BTreeMap<(SlotId, ReadId), Lookup>,
     lookup_timeout_ms: u64,
     retry_at: Option<Instant>,
     /// The offsets of DeleteRecords requests, with the leader epochs in which they were valid.
@@ -57,7 +56,7 @@ impl Remote {
         Self {
             reader: RemoteReader::new(memory, planted),
             served: None,
-            lookups: SortedMap::new(),
+            lookups: BTreeMap::new(),
             lookup_timeout_ms: 0,
             retry_at: None,
             deletions: Vec::new(),

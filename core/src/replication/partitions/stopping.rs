@@ -1,16 +1,17 @@
 //! Before a controlled shutdown: pauses `acks=1` writes, and tracks the leaders whose followers have yet to catch up.
 
+use std::collections::BTreeSet;
+
 use super::{Context, Partitions, SlotScan};
 use crate::{
     replication::{Partition, SlotId},
-    sorted::SortedSet,
     time::Instant,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct CatchUp {
     scan: SlotScan,
-    behind: SortedSet<SlotId>,
+    behind: BTreeSet<SlotId>,
 }
 
 impl CatchUp {

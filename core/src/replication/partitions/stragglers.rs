@@ -1,12 +1,13 @@
 //! Reviews the straggler of each partition, and removes it from the ISR or lets it return.
 
+use std::collections::BTreeSet;
+
 use super::{Context, Partitions};
 use crate::{
     ids::NodeId,
     replication::{
         Leadership, Partition, SlotId, Stragglers, partition::with_leadership, stragglers::Verdict,
     },
-    sorted::SortedSet,
     time::Instant,
 };
 
@@ -42,7 +43,7 @@ impl Partitions {
         let node = straggler.node;
         let racks = |without: Option<NodeId>| {
             let members = leadership.isr().iter().filter(|it| Some(**it) != without);
-            let racks: SortedSet<_> = members.map(|it| self.brokers.rack(*it)).collect();
+            let racks: BTreeSet<_> = members.map(|it| self.brokers.rack(*it)).collect();
             racks.len().min(2)
         };
         let may_leave = racks(Some(node)) == racks(None) && !self.stragglers.is_throttled(slot);

@@ -1,10 +1,12 @@
 //! The deadline of each partition.
 
-use crate::{replication::SlotId, sorted::SortedSet, time::Instant};
+use std::collections::BTreeSet;
+
+use crate::{replication::SlotId, time::Instant};
 
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    by_time: SortedSet<(Instant, SlotId)>,
+    by_time: BTreeSet<(Instant, SlotId)>,
     by_slot: Vec<Option<Instant>>,
 }
 

@@ -13,14 +13,16 @@
 #[cfg(test)]
 mod model;
 
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::SlotId;
 use crate::{
     config::broker_keys,
     ids::{NodeId, Offset},
     planted::{Planted, PlantedSet},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -85,7 +87,7 @@ struct Follower {
     debt_until: Instant,
     probation_until: Option<Instant>,
     /// The partitions that it may not rejoin during its probation.
-    barred: SortedSet<SlotId>,
+    barred: BTreeSet<SlotId>,
     /// It reports that itself, and is not named as slow.
     is_disk_full: bool,
 }
@@ -105,12 +107,12 @@ impl Follower {
 pub(crate) struct Stragglers {
     /// Zero turns early removal off.
     timeout: Duration,
-    followers: SortedMap<NodeId, Follower>,
+    followers: BTreeMap<NodeId, Follower>,
     /// The earliest end of a probation.
     deadline: Option<Instant>,
     has_changed: bool,
     /// The partitions whose topics list throttled replicas.
-    throttled: SortedSet<SlotId>,
+    throttled: BTreeSet<SlotId>,
     planted: PlantedSet,
 }
 
@@ -291,7 +293,7 @@ impl Stragglers {
         &mut self,
         now: Instant,
         is_barred: impl Fn(NodeId, SlotId) -> bool,
-    ) -> Option<(NodeId, SortedSet<SlotId>)> {
+    ) -> Option<(NodeId, BTreeSet<SlotId>)> {
         while self.deadline.is_some_and(|at| at <= now) {
             let mut followers = self.followers.iter_mut();
             let (&node, follower) = followers

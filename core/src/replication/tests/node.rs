@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use crate::{
     batch::{Batch, BatchBuilder, Compression, CompressionType, NewRecord, ProduceRules},
+    config::LogConfig,
     event::Event,
     ids::{NodeId, Offset, TopicPartition, Uuid},
-    log::tests::disk::{Disk, Draw},
-    log::{LogConfig, OpenHint},
+    log::{
+        OpenHint,
+        tests::disk::{Disk, Draw},
+    },
     planted::PlantedSet,
     protocol::ErrorCode,
     replication::{

@@ -110,11 +110,6 @@ impl<'a> Records<'a> {
         self.data.len()
     }
 
-    #[doc(hidden)]
-    pub fn unpacked_size(&self) -> usize {
-        self.uncompressed_size()
-    }
-
     /// Iterates over the records.
     pub fn iter(&self) -> RecordIter<'_> {
         RecordIter {

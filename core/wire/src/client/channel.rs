@@ -7,13 +7,12 @@
 //! | negotiating | ApiVersions is in flight | ready, down |
 //! | ready | requests may be sent | down |
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::Address;
 use crate::{
     ids::ConnectionId,
     protocol::{ApiKey, VersionRange},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -41,7 +40,7 @@ enum State {
     },
     Ready {
         connection: ConnectionId,
-        versions: SortedMap<ApiKey, VersionRange>,
+        versions: BTreeMap<ApiKey, VersionRange>,
     },
 }
 
@@ -80,7 +79,7 @@ impl<T> BrokerChannel<T> {
         self.state = State::Negotiating { connection };
     }
 
-    pub(super) fn negotiated(&mut self, versions: SortedMap<ApiKey, VersionRange>) {
+    pub(super) fn negotiated(&mut self, versions: BTreeMap<ApiKey, VersionRange>) {
         if let State::Negotiating { connection } = self.state {
             self.failures = 0;
             self.state = State::Ready {

@@ -9,7 +9,6 @@ use crate::{
         ErrorCode,
         messages::{MetadataResponseData, MetadataResponsePartition, MetadataResponseTopic},
     },
-    sorted::CollectMap,
 };
 
 /// The brokers, topics and leaders from the latest Metadata responses.
@@ -103,7 +102,7 @@ impl Cluster {
                     )
                 })
             })
-            .collect_map();
+            .collect();
         self.controller =
             Some(NodeId(response.controller_id)).filter(|id| self.brokers.contains_key(id));
         for topic in response.topics {
@@ -159,7 +158,7 @@ impl Cluster {
                 };
                 (number, newest)
             })
-            .collect_map();
+            .collect();
         let topic = TopicMetadata {
             id,
             error: ErrorCode::from_code(response.error_code)

@@ -22,7 +22,6 @@ use crate::{
             },
         },
     },
-    sorted::{CollectMap, SortedMap},
     time::Instant,
 };
 
@@ -102,7 +101,7 @@ pub fn coordinator(response: &FindCoordinatorResponseData) -> Result<(NodeId, Ad
 
 /// Builds a commit from outside the group; a member adds its id and generation.
 pub(super) fn commit_offsets(group: &str, offsets: &Offsets) -> OffsetCommitRequestData {
-    let mut topics: SortedMap<&str, Vec<OffsetCommitRequestPartition>> = SortedMap::new();
+    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
     for (partition, offset) in offsets {
         topics
             .entry(partition.topic.as_str())
@@ -136,7 +135,7 @@ pub(super) fn commit_results(
     let mut results: BTreeMap<TopicPartition, ErrorCode> = offsets
         .keys()
         .map(|partition| (partition.clone(), ErrorCode::UnknownServerError))
-        .collect_map();
+        .collect();
     for topic in &response.topics {
         let name = TopicName::new(topic.name.as_str());
         for row in &topic.partitions {
@@ -226,7 +225,7 @@ pub(super) fn assigned_partitions(bytes: &Bytes) -> Option<BTreeSet<TopicPartiti
 pub(super) fn by_topic(
     partitions: &BTreeSet<TopicPartition>,
 ) -> impl Iterator<Item = (KafkaString, Vec<i32>)> {
-    let mut topics: SortedMap<&str, Vec<i32>> = SortedMap::new();
+    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
         topics
             .entry(partition.topic.as_str())

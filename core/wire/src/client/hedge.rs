@@ -1,12 +1,14 @@
 //! Paces a repeatable request that any broker can serve: retries rotate between brokers, and a slow broker is not waited for.
 
+use std::collections::BTreeSet;
+
 use super::network::{Network, Peer};
-use crate::{sorted::SortedSet, time::Instant};
+use crate::time::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Hedge {
-    tried: SortedSet<Peer>,
-    in_flight: SortedSet<Peer>,
+    tried: BTreeSet<Peer>,
+    in_flight: BTreeSet<Peer>,
     not_before: Option<Instant>,
     failures: u32,
 }

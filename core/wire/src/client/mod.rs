@@ -15,7 +15,6 @@ mod cluster;
 mod config;
 mod consumer;
 mod coordinator;
-mod extended_admin;
 mod group;
 mod group_requests;
 mod hedge;
@@ -33,9 +32,10 @@ mod transactional;
 mod tests;
 
 pub use admin::{
-    Admin, AdminCall, AdminError, AdminEvent, AdminResult, ApiError, BrokerStatus, BrokersStatus,
-    CallId, ConfigChange, ConfigEntry, ConfigResource, CreatedTopic, NewTopic, QuorumReplica,
-    QuorumStatus,
+    Admin, AdminCall, AdminEvent, AdminResult, ApiError, BrokerFeatures, BrokerStatus,
+    BrokersStatus, CallId, ConfigChange, ConfigEntry, ConfigResource, CreatedTopic,
+    GroupDescription, GroupListing, MemberDescription, NewTopic, QuorumReplica, QuorumStatus,
+    RawRequest, RawResponse, ShareOffset,
 };
 pub use boundary::{Address, AddressError, ClientInput, ClientMachine, ClientOutput};
 pub use cluster::{Cluster, PartitionMetadata, TopicMetadata};
@@ -43,10 +43,6 @@ pub use config::ClientConfig;
 pub use consumer::{
     ConsumeFault, ConsumedBatch, ConsumedRecord, Consumer, ConsumerConfig, ConsumerEvent,
     FetchSummary, IsolationLevel, OffsetReset, StartAt,
-};
-pub use extended_admin::{
-    AdminCompletion, AdminRequest, AdminResponse, BrokerFeatures, ExtendedAdmin, GroupDescription,
-    GroupListing, MemberDescription, RawRequest, RawResponse, ShareOffset,
 };
 pub use group::{GroupConfig, GroupConsumer, GroupEvent};
 pub use offsets::{ListedOffset, OffsetSpec};
@@ -58,7 +54,3 @@ pub use request::RequestError;
 pub use transactional::{
     GroupMetadata, TransactionConfig, TransactionError, TransactionEvent, TransactionalProducer,
 };
-
-// Released names.
-#[doc(hidden)]
-pub use self::{AdminResult as AdminAnswer, FetchSummary as FetchAnswer};

@@ -1,5 +1,7 @@
 //! Negotiates API versions on each new connection.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::network::{Loss, Network, Peer, Tag};
@@ -8,7 +10,6 @@ use crate::{
         ApiKey, ErrorCode, KafkaString, VersionRange,
         messages::{ApiVersionsRequestData, ApiVersionsResponseData},
     },
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -58,7 +59,7 @@ impl<T> Network<T> {
 }
 
 /// Keeps only known APIs; a hostile broker may list anything.
-fn known(response: &ApiVersionsResponseData) -> SortedMap<ApiKey, VersionRange> {
+fn known(response: &ApiVersionsResponseData) -> BTreeMap<ApiKey, VersionRange> {
     let lines = response.api_keys.iter();
     lines
         .filter_map(|line| {

@@ -3,7 +3,7 @@
 //! A client connects with [`Network::ensure`], sends requests, and receives each one's outcome exactly once from
 //! [`Network::poll_reply`].
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use rand::{Rng, SeedableRng};
@@ -18,7 +18,6 @@ use super::{
 use crate::{
     ids::{ConnectionId, Epoch, NodeId, TopicPartition},
     protocol::{ApiKey, ClientRequest, EncodeError, decode_response, encode_request},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -80,8 +79,8 @@ pub(super) struct Network<T> {
     /// The highest finalized `transaction.version` that a broker has reported.
     pub(super) transaction_version: i16,
     pub(super) refresh: Refresh,
-    pub(super) channels: SortedMap<Peer, BrokerChannel<Tag<T>>>,
-    by_connection: SortedMap<ConnectionId, Peer>,
+    pub(super) channels: BTreeMap<Peer, BrokerChannel<Tag<T>>>,
+    by_connection: BTreeMap<ConnectionId, Peer>,
     outputs: VecDeque<SocketAction>,
     replies: VecDeque<Reply<T>>,
     next_connection: u64,
@@ -109,7 +108,7 @@ impl<T> Network<T> {
             cluster: Cluster::default(),
             transaction_version: 0,
             refresh: Refresh::new(),
-            by_connection: SortedMap::new(),
+            by_connection: BTreeMap::new(),
             outputs: VecDeque::new(),
             replies: VecDeque::new(),
             next_connection: 0,
@@ -242,7 +241,7 @@ impl<T> Network<T> {
     /// parallel if that is slow.
     ///
     /// Unresponsive brokers and those in `tried` are a last resort.
-    pub(super) fn any_peer(&mut self, now: Instant, tried: &SortedSet<Peer>) -> Option<Peer> {
+    pub(super) fn any_peer(&mut self, now: Instant, tried: &BTreeSet<Peer>) -> Option<Peer> {
         let channels = self.channels.range(..Peer::Coordinator);
         let ready = channels.clone().filter(|(_, channel)| channel.is_ready());
         let ranked = ready.map(|(peer, channel)| {

@@ -1,5 +1,7 @@
 //! ListOffsets requests and results, shared by the consumer and the admin client.
 
+use std::collections::BTreeMap;
+
 use crate::{
     ids::{Epoch, Offset, TopicName, TopicPartition},
     protocol::{
@@ -8,7 +10,6 @@ use crate::{
             ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsResponseData, ListOffsetsTopic,
         },
     },
-    sorted::SortedMap,
     time::Timestamp,
 };
 
@@ -63,7 +64,7 @@ pub(super) fn request<'a>(
     partitions: impl Iterator<Item = (&'a TopicPartition, Option<Epoch>, OffsetSpec)>,
     timeout_ms: u64,
 ) -> ListOffsetsRequestData {
-    let mut topics: SortedMap<&str, ListOffsetsTopic> = SortedMap::new();
+    let mut topics: BTreeMap<&str, ListOffsetsTopic> = BTreeMap::new();
     for (partition, epoch, spec) in partitions {
         let name = partition.topic.as_str();
         let topic = topics.entry(name).or_insert_with(|| ListOffsetsTopic {
@@ -85,10 +86,8 @@ pub(super) fn request<'a>(
     }
 }
 
-pub(super) fn results(
-    response: ListOffsetsResponseData,
-) -> SortedMap<TopicPartition, ListedOffset> {
-    let mut listed = SortedMap::new();
+pub(super) fn results(response: ListOffsetsResponseData) -> BTreeMap<TopicPartition, ListedOffset> {
+    let mut listed = BTreeMap::new();
     for topic in response.topics {
         let name = TopicName::new(topic.name.as_str());
         for partition in topic.partitions {

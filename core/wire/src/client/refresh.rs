@@ -2,6 +2,8 @@
 //!
 //! One refresh runs at a time. If the broker is slow, the request is hedged to another one and the first response wins.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::{
@@ -15,7 +17,6 @@ use crate::{
         ApiKey, KafkaString,
         messages::{MetadataRequestData, MetadataRequestTopic},
     },
-    sorted::SortedSet,
     time::Instant,
 };
 
@@ -29,10 +30,10 @@ const ROTATE_AFTER: u32 = 5;
 /// The tracked topics and the refresh schedule.
 #[derive(Clone, Debug)]
 pub(super) struct Refresh {
-    topics: SortedSet<TopicName>,
+    topics: BTreeSet<TopicName>,
     needed: bool,
     /// The brokers with a request of the current refresh in flight.
-    in_flight: SortedSet<Peer>,
+    in_flight: BTreeSet<Peer>,
     /// The id of the current refresh; responses with other ids are stale.
     refresh_id: u64,
     /// When to send a hedged request to another broker.
@@ -46,15 +47,15 @@ pub(super) struct Refresh {
     pub(super) updated_at: Instant,
     /// Responses in quick succession, and the brokers that sent them.
     streak: u32,
-    responders: SortedSet<Peer>,
+    responders: BTreeSet<Peer>,
 }
 
 impl Refresh {
     pub(super) const fn new() -> Self {
         Self {
-            topics: SortedSet::new(),
+            topics: BTreeSet::new(),
             needed: false,
-            in_flight: SortedSet::new(),
+            in_flight: BTreeSet::new(),
             refresh_id: 0,
             hedge_at: Instant::ORIGIN,
             failures: 0,
@@ -62,7 +63,7 @@ impl Refresh {
             stale_at: Instant::NEVER,
             updated_at: Instant::ORIGIN,
             streak: 0,
-            responders: SortedSet::new(),
+            responders: BTreeSet::new(),
         }
     }
 

@@ -13,7 +13,7 @@ use crate::{
     time::Instant,
 };
 
-/// Why an operation of a [`GroupConsumer`](super::GroupConsumer) or an [`ExtendedAdmin`](super::ExtendedAdmin) failed.
+/// Why an operation of a [`GroupConsumer`](super::GroupConsumer) or an [`Admin`](super::Admin) failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {

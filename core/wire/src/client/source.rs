@@ -1,5 +1,7 @@
 //! A broker's client of another cluster. Every connection must show the expected cluster id before it carries a request.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::{
@@ -14,7 +16,6 @@ use crate::{
     id_ranges::{SOURCE_CLIENT_BITS, SOURCE_CONNECTIONS},
     ids::{ConnectionId, NodeId, TopicName, TopicPartition},
     protocol::{ApiKey, ClientRequest, decode_response, messages::MetadataRequestData},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -55,7 +56,7 @@ pub struct SourceClient {
     first: ConnectionId,
     /// Without a pinned id, the first one that the source shows.
     cluster_id: Option<String>,
-    checked: SortedMap<Peer, ConnectionId>,
+    checked: BTreeMap<Peer, ConnectionId>,
     last_ticket: u64,
     is_foreign: bool,
     error: Option<String>,
@@ -72,7 +73,7 @@ impl SourceClient {
             network,
             first,
             cluster_id,
-            checked: SortedMap::new(),
+            checked: BTreeMap::new(),
             last_ticket: 0,
             is_foreign: false,
             error: None,

@@ -92,10 +92,6 @@ pub use self::{
 #[doc(hidden)]
 pub use self::extended::HasTopicId;
 
-// Released names.
-#[doc(hidden)]
-pub use self::SmallArray as Few;
-
 /// Copies a string into a message field.
 #[doc(hidden)]
 pub fn text(value: &str) -> KafkaString {

@@ -1,6 +1,7 @@
 //! The input of --feed: a command that reads ids, and prints those that were accepted.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     io::{self, PipeReader, PipeWriter, Write},
     path::PathBuf,
@@ -9,7 +10,6 @@ use std::{
 };
 
 use rustix::io::ioctl_fionread;
-use seedlog_core::sorted::SortedSet;
 use tokio::{
     sync::oneshot::{Receiver, error::TryRecvError},
     time::{Instant, sleep},
@@ -59,7 +59,7 @@ impl Feed {
         mut pace: Pace,
         mut stopped: Receiver<()>,
         timeout: Duration,
-    ) -> Result<SortedSet<Id>, String> {
+    ) -> Result<BTreeSet<Id>, String> {
         let failure = |what: String| {
             [vec![format!("--feed {what}")], tail(&self.log)]
                 .concat()
@@ -101,7 +101,7 @@ impl Feed {
             0,
             fs::metadata(&self.accepted).map_err(io_error)?.len() as usize,
         )?;
-        let ids: SortedSet<Id> = Id::all_in(&fs::read(&self.accepted).map_err(io_error)?)
+        let ids: BTreeSet<Id> = Id::all_in(&fs::read(&self.accepted).map_err(io_error)?)
             .filter(|id| *id <= last)
             .collect();
         if ids.is_empty() {

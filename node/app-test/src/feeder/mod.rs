@@ -6,9 +6,8 @@ mod load;
 mod pace;
 mod records;
 
-use std::{process::Command, sync::Arc};
+use std::{collections::BTreeSet, process::Command, sync::Arc};
 
-use seedlog_core::sorted::SortedSet;
 use seedlog_server::client::Client;
 use tokio::{sync::oneshot, task::JoinHandle};
 
@@ -26,7 +25,7 @@ pub(crate) struct Feeder {
     pub(crate) source: Option<Source>,
     /// Dropped to end the task.
     running: oneshot::Sender<()>,
-    task: JoinHandle<Result<SortedSet<Id>, String>>,
+    task: JoinHandle<Result<BTreeSet<Id>, String>>,
 }
 
 impl Feeder {
@@ -75,7 +74,7 @@ impl Feeder {
     }
 
     /// Waits until every record is acknowledged. Returns the ids that --feed has printed.
-    pub(crate) async fn finish(self) -> Result<SortedSet<Id>, String> {
+    pub(crate) async fn finish(self) -> Result<BTreeSet<Id>, String> {
         drop(self.running);
         let result = self
             .task

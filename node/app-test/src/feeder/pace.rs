@@ -1,8 +1,10 @@
 //! Slows the input down to the application's pace. It never stops, because faults need requests to aim at.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
-
-use seedlog_core::sorted::SortedSet;
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use super::super::{
     args::{Topics, Workload},
@@ -34,7 +36,7 @@ pub(super) struct Pace {
     /// Samples of the time and the number of finished ids.
     progress: VecDeque<(Duration, i64)>,
     /// The ids among the first `writes_seen` writes. They show progress between rare commits.
-    written: SortedSet<Id>,
+    written: BTreeSet<Id>,
     writes_seen: usize,
 }
 
@@ -56,7 +58,7 @@ impl Pace {
             fed: 0,
             capacity: 0,
             progress: [(start, 0)].into(),
-            written: SortedSet::new(),
+            written: BTreeSet::new(),
             writes_seen: 0,
         }
     }

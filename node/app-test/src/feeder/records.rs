@@ -1,6 +1,7 @@
 //! The built-in input: records with unique ids.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -8,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use seedlog_core::sorted::SortedSet;
 use seedlog_server::client::{Client, Delivery, Record, Result};
 use tokio::{sync::oneshot, task::JoinSet, time};
 
@@ -138,7 +138,7 @@ impl Source {
         mut pace: Pace,
         load: Load,
         mut stopped: oneshot::Receiver<()>,
-    ) -> Result<SortedSet<Id>, String> {
+    ) -> Result<BTreeSet<Id>, String> {
         let producer = self.client.producer().map_err(|error| error.to_string())?;
         // One task per record, so that a partition without a leader does not hold up the others.
         let mut sends: JoinSet<Result<(Id, Arc<str>, Delivery)>> = JoinSet::new();
@@ -158,7 +158,7 @@ impl Source {
                     let partition = Partition { topic, index: stored.partition };
                     load.on_stored(id, partition, stored.offset.expect("the producer awaits acknowledgements"));
                 }
-                else => return Ok(SortedSet::new()),
+                else => return Ok(BTreeSet::new()),
             }
 
             let is_skewed = is_running && load.is_skewed();

@@ -1,6 +1,6 @@
 //! Words a fix in the terms of the application's client library.
 
-use seedlog_core::sorted::SortedSet;
+use std::collections::BTreeSet;
 
 use super::{Cause, Finding, Symptom};
 
@@ -38,7 +38,7 @@ impl Library {
     }
 
     /// Returns whether one of an application's libraries has a trait. An unknown one may.
-    pub(crate) fn any_may(libraries: &SortedSet<Self>, has: fn(Self) -> bool) -> bool {
+    pub(crate) fn any_may(libraries: &BTreeSet<Self>, has: fn(Self) -> bool) -> bool {
         libraries.is_empty() || libraries.iter().copied().any(has)
     }
 
@@ -146,7 +146,7 @@ impl Library {
 
 impl Finding {
     /// Returns the name of its cause, what the application does wrong, and the fix, which may be empty.
-    pub(crate) fn describe(&self, libraries: &SortedSet<Library>) -> [&'static str; 3] {
+    pub(crate) fn describe(&self, libraries: &BTreeSet<Library>) -> [&'static str; 3] {
         let [name, mut explanation, mut fix] = self.cause.describe();
         match (self.cause, self.symptom) {
             (_, Symptom::Check(Some(Cause::CommitBeforeOutput))) => {

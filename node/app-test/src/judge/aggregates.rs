@@ -1,6 +1,6 @@
 //! Output records that hold several ids.
 
-use seedlog_core::sorted::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{super::history::Event, Evidence, Guarantee, Id, Position, Positions};
 
@@ -11,11 +11,11 @@ const RESETS_MIN: usize = 3;
 
 /// If most records extend the previous one of their key, the output is a changelog. Returns the records that such an update
 /// replaces. If a key starts anew only when its process changes, that is no window but lost state, and it replaces one too.
-pub(super) fn replaced<'a>(evidence: &Evidence<'a>, topics: &[String]) -> SortedSet<Position<'a>> {
-    let (mut replaced, mut updates, mut grown) = (SortedSet::new(), 0, 0);
-    let mut resets: SortedMap<_, Vec<_>> = SortedMap::new();
+pub(super) fn replaced<'a>(evidence: &Evidence<'a>, topics: &[String]) -> BTreeSet<Position<'a>> {
+    let (mut replaced, mut updates, mut grown) = (BTreeSet::new(), 0, 0);
+    let mut resets: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (partition, log) in evidence.logs_of(topics) {
-        let mut last = SortedMap::new();
+        let mut last = BTreeMap::new();
         for (offset, content) in log.committed().filter(|(_, it)| it.key_hash.is_some()) {
             let Some((at, ids)) = last.insert(content.key_hash, (offset, &content.ids)) else {
                 continue;
@@ -33,10 +33,10 @@ pub(super) fn replaced<'a>(evidence: &Evidence<'a>, topics: &[String]) -> Sorted
         }
     }
     if grown < UPDATES_MIN || 2 * grown < updates {
-        return SortedSet::new();
+        return BTreeSet::new();
     }
     let history = evidence.history;
-    let writes = SortedMap::from_iter(
+    let writes = BTreeMap::from_iter(
         history
             .writes
             .iter()
@@ -64,8 +64,8 @@ pub(super) fn counted_twice(
     evidence: &Evidence<'_>,
     input: &Positions<'_>,
     output: &Positions<'_>,
-) -> SortedSet<Id> {
-    let (mut usual, mut suspects) = (SortedMap::new(), Vec::new());
+) -> BTreeSet<Id> {
+    let (mut usual, mut suspects) = (BTreeMap::new(), Vec::new());
     for (id, positions) in output {
         let Some(sources) = input.get(id) else {
             continue;

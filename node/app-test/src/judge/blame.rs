@@ -1,11 +1,13 @@
 //! Finds why an id is missing from an output, or repeated in it. A cause needs evidence in the requests; otherwise it is unknown.
 
-use std::{cell::OnceCell, ops::Range, time::Duration};
-
-use seedlog_core::{
-    protocol::ErrorCode,
-    sorted::{SortedMap, SortedSet, StableSort},
+use std::{
+    cell::OnceCell,
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
 };
+
+use seedlog_core::protocol::ErrorCode;
 
 use super::{
     super::{
@@ -25,11 +27,11 @@ pub(super) struct Blame<'a> {
     history: &'a History,
     topics: &'a [String],
     /// The writes of each id on its way to the output, held ones included, in the order of time.
-    attempts: SortedMap<Id, Vec<&'a Write>>,
-    retried: SortedSet<Id>,
-    last_skipped: SortedMap<&'a Partition, i64>,
+    attempts: BTreeMap<Id, Vec<&'a Write>>,
+    retried: BTreeSet<Id>,
+    last_skipped: BTreeMap<&'a Partition, i64>,
     /// The commits that were the first to cover a record, by their offsets.
-    commits: SortedMap<Position<'a>, &'a Commit>,
+    commits: BTreeMap<Position<'a>, &'a Commit>,
     has_plain_commits: bool,
     has_unfenced_commits: bool,
     has_outbox: OnceCell<bool>,
@@ -48,7 +50,7 @@ impl<'a> Blame<'a> {
         let is_on_path = |it: &&Write| {
             it.partition.is_in(topics) || history.consumed.contains_key(&it.partition)
         };
-        let mut attempts: SortedMap<Id, Vec<&Write>> = SortedMap::new();
+        let mut attempts: BTreeMap<Id, Vec<&Write>> = BTreeMap::new();
         for write in history
             .held
             .iter()
@@ -63,8 +65,8 @@ impl<'a> Blame<'a> {
         }
         attempts
             .values_mut()
-            .for_each(|it| it.stable_sort_by_key(|write| write.at));
-        let mut commits = SortedMap::new();
+            .for_each(|it| it.sort_by_key(|write| write.at));
+        let mut commits = BTreeMap::new();
         for (partition, consumption) in &history.consumed {
             let mut highest = 0;
             for commit in &consumption.commits {

@@ -1,8 +1,6 @@
 //! Explains a failed --check by the input ids that it printed.
 
-use std::time::Duration;
-
-use seedlog_core::sorted::SortedMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use super::{
     super::table::{Call, Outcome},
@@ -15,7 +13,7 @@ const IN_PROGRESS: Duration = Duration::from_secs(3);
 
 impl Evidence<'_> {
     pub(crate) fn failed_check(&self, summary: String, output: Vec<String>, ids: &[Id]) -> Finding {
-        let (input, mut causes) = (self.input_ids(), SortedMap::<_, Vec<_>>::new());
+        let (input, mut causes) = (self.input_ids(), BTreeMap::<_, Vec<_>>::new());
         let sample = ids.iter().step_by(ids.len() / SAMPLE_MAX + 1);
         for id in sample.clone() {
             let position = input.get(id).and_then(|it| it.first().copied());

@@ -11,9 +11,10 @@ mod stall;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
-use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 pub(crate) use self::{advice::Library, cause::Cause, order::Overtaking};
 use self::{blame::Blame, output::Output};
@@ -28,7 +29,7 @@ use super::{
 
 /// A partition and an offset.
 pub(crate) type Position<'a> = (&'a Partition, i64);
-type Positions<'a> = SortedMap<Id, Vec<Position<'a>>>;
+type Positions<'a> = BTreeMap<Id, Vec<Position<'a>>>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
@@ -78,7 +79,7 @@ impl Finding {
                 .map(story),
         );
         let faults = Vec::from_iter(stories.iter().map(Story::fault));
-        stories.stable_sort_by_key(|story| {
+        stories.sort_by_key(|story| {
             (
                 faults.iter().filter(|it| **it != story.fault()).count(),
                 story.fault(),
@@ -111,7 +112,7 @@ pub(crate) struct Evidence<'a> {
     pub(crate) inputs: &'a [String],
     pub(crate) outputs: &'a [Topics],
     /// The ids that --feed has printed.
-    pub(crate) accepted: &'a SortedSet<Id>,
+    pub(crate) accepted: &'a BTreeSet<Id>,
     pub(crate) guarantee: Option<Guarantee>,
     pub(crate) is_ordered: bool,
     /// Describes the unconsumed input.
@@ -172,7 +173,7 @@ impl<'a> Evidence<'a> {
         }
         self.explain_stall(&mut findings);
         doubt_shutdown(&mut findings);
-        findings.stable_sort_by_key(|finding| finding.cause);
+        findings.sort_by_key(|finding| finding.cause);
         Judgement {
             findings,
             doubt,
@@ -296,7 +297,7 @@ impl<'a> Evidence<'a> {
     /// Returns the writes without a response that were sent again, and that the log holds more often than they were acknowledged.
     fn duplicated_retries(&self) -> Vec<&'a Write> {
         let identity = self.history.identity();
-        let mut attempts: SortedMap<_, Vec<&Write>> = SortedMap::new();
+        let mut attempts: BTreeMap<_, Vec<&Write>> = BTreeMap::new();
         for write in self
             .history
             .writes
@@ -308,7 +309,7 @@ impl<'a> Evidence<'a> {
                 .or_default()
                 .push(write);
         }
-        let mut occurrences: SortedMap<_, usize> = SortedMap::new();
+        let mut occurrences: BTreeMap<_, usize> = BTreeMap::new();
         for (partition, log) in self.logs {
             log.committed()
                 .for_each(|(_, it)| *occurrences.entry(identity(partition, it)).or_default() += 1);
@@ -326,7 +327,7 @@ impl<'a> Evidence<'a> {
             (is_retried && *occurrences.get(record)? > acknowledged.count()).then_some(*first)
         });
         let mut retried: Vec<&Write> = retried.collect();
-        retried.stable_sort_by_key(|write| write.at);
+        retried.sort_by_key(|write| write.at);
         retried
     }
 

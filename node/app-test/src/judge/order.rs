@@ -1,6 +1,8 @@
 //! Finds the records that overtook an earlier one of their key, and why they did.
 
-use seedlog_core::{protocol::ErrorCode, sorted::SortedMap};
+use std::collections::BTreeMap;
+
+use seedlog_core::protocol::ErrorCode;
 
 use super::{
     Blame, Cause, Evidence, Finding, Id, Position, Positions, Producer, Story, Write, finding,
@@ -21,10 +23,10 @@ pub(super) fn judge(
     blame: &Blame<'_>,
     findings: &mut Vec<Finding>,
 ) -> Result<(), String> {
-    let (mut violations, mut has_compared) = (SortedMap::<Cause, Vec<_>>::new(), false);
+    let (mut violations, mut has_compared) = (BTreeMap::<Cause, Vec<_>>::new(), false);
     for (source, log) in evidence.logs_of(evidence.inputs) {
         // By key and output topic.
-        let mut last: SortedMap<(u64, &str), (Id, Position<'_>)> = SortedMap::new();
+        let mut last: BTreeMap<(u64, &str), (Id, Position<'_>)> = BTreeMap::new();
         for (offset, content) in log.committed() {
             let Some((key, id)) = content.key_hash.zip(content.ids.first()) else {
                 continue;

@@ -1,6 +1,6 @@
 //! Compares one --output with the input.
 
-use seedlog_core::sorted::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Blame, Cause, Evidence, Finding, Guarantee, Id, Position, Positions, Story, Symptom,
@@ -81,7 +81,7 @@ impl<'a> Output<'a> {
         let (diverted, is_repeated) = (self.diverted(), self.repetition());
         let counted_twice = aggregates::counted_twice(evidence, self.input, &self.ids);
         let is_throughout = self.is_missing_throughout();
-        let mut violations: SortedMap<(Cause, &str), Vec<_>> = SortedMap::new();
+        let mut violations: BTreeMap<(Cause, &str), Vec<_>> = BTreeMap::new();
         for (id, inputs) in self
             .input
             .iter()
@@ -151,11 +151,11 @@ impl<'a> Output<'a> {
     }
 
     /// Returns the missing ids that went to a dead-letter topic or the like. Unlike an audit log, that has few of the other ids.
-    fn diverted(&self) -> SortedMap<Id, String> {
+    fn diverted(&self) -> BTreeMap<Id, String> {
         let Evidence {
             history, outputs, ..
         } = self.evidence;
-        let (outputs, mut diverted) = (outputs.concat(), SortedMap::new());
+        let (outputs, mut diverted) = (outputs.concat(), BTreeMap::new());
         for topic in history.topics().iter().map(|it| [it.to_string()]) {
             let may_lag = self.evidence.lag.is_some() && history.of_topics(&topic).next().is_some();
             if may_lag || outputs.contains(&topic[0]) || self.evidence.inputs.contains(&topic[0]) {
@@ -179,7 +179,7 @@ impl<'a> Output<'a> {
     /// equal or all such ids were redelivered.
     fn repetition(&self) -> impl Fn(&[Position<'a>], &[Position<'a>]) -> bool {
         let writes = self.evidence.history.writes.iter();
-        let transactions: SortedMap<_, _> = writes
+        let transactions: BTreeMap<_, _> = writes
             .filter_map(|it| Some(((&it.partition, it.acknowledged?), it.transaction?)))
             .collect();
         let (logs, usual) = (
@@ -211,11 +211,11 @@ impl<'a> Output<'a> {
                 .map(<[_]>::len)
                 .max()
                 .unwrap_or(1);
-            let units: SortedSet<_> = outputs
+            let units: BTreeSet<_> = outputs
                 .iter()
                 .map(|at| transactions.get(at).ok_or(at))
                 .collect();
-            let distinct: SortedSet<_> = outputs
+            let distinct: BTreeSet<_> = outputs
                 .iter()
                 .map(|(partition, offset)| {
                     (

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use seedlog_core::sorted::StableSort;
-
 use super::{
     super::{
         history::Event,
@@ -174,7 +172,7 @@ impl Evidence<'_> {
             .rposition(|it| is_backlog(it) && it.time.start <= at);
         let fault = suspect.map(|it| &self.faults[it]);
         events.extend(fault.map(|it| (it.time.start, format!("fault: {}", it.detail))));
-        events.stable_sort_by_key(|(at, _)| *at);
+        events.sort_by_key(|(at, _)| *at);
 
         let mut story = Vec::from_iter(events.iter().map(|(at, text)| line(*at, text)));
         story.push(format!("     end  {ending}"));

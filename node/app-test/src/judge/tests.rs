@@ -1,6 +1,4 @@
-use std::ops::Range;
-
-use seedlog_core::sorted::SortedSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use super::{
     super::{
@@ -153,7 +151,7 @@ impl Case {
             faults: &self.faults,
             inputs: &["in".to_owned()],
             outputs: &[vec!["out".to_owned()]],
-            accepted: &SortedSet::new(),
+            accepted: &BTreeSet::new(),
             guarantee,
             is_ordered: self.is_ordered,
             lag: (!self.is_drained).then_some("it lags"),
@@ -551,14 +549,14 @@ fn a_fix_has_the_terms_of_the_client_and_of_the_symptom() {
         ("shop@host (github.com/segmentio/kafka-go)", "FetchMessage"),
         ("shop", "wait for the result"),
     ] {
-        let [.., fix] = early[0].describe(&SortedSet::from_iter(Library::named(name)));
+        let [.., fix] = early[0].describe(&BTreeSet::from_iter(Library::named(name)));
         assert!(
             fix.contains(expected) && !fix.contains("enable.auto.commit"),
             "{fix}"
         );
     }
     let repeated = case().write(&[0, 1, 1, 2, 3]).judge(EOS).unwrap();
-    assert!(!repeated[0].describe(&SortedSet::new())[2].contains("filter"));
+    assert!(!repeated[0].describe(&BTreeSet::new())[2].contains("filter"));
 }
 
 #[test]
@@ -596,7 +594,7 @@ fn fault(name: &str, seconds: Range<u64>) -> FaultReport {
         is_required: false,
         kills: 0,
         duplicates: Vec::new(),
-        refused: SortedSet::new(),
+        refused: BTreeSet::new(),
         victims: [1].into(),
         aftermath: Default::default(),
         detail: name.to_owned(),

@@ -2,7 +2,7 @@
 //!
 //! Reports end up in CI logs, so a label has only a verb, and the name of a table or the plain words of a path.
 
-use seedlog_core::sorted::SortedMap;
+use std::collections::BTreeMap;
 
 const SQL_VERBS: [&str; 14] = [
     "BEGIN",
@@ -32,7 +32,7 @@ const PREPARED_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Labeller {
     /// The labels of PostgreSQL's prepared statements, whose later requests have only their name.
-    prepared: SortedMap<Vec<u8>, Option<String>>,
+    prepared: BTreeMap<Vec<u8>, Option<String>>,
 }
 
 impl Labeller {

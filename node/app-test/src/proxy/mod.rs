@@ -10,13 +10,13 @@ mod steps;
 mod tests;
 
 use std::{
+    collections::BTreeSet,
     io,
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use seedlog_core::sorted::SortedSet;
 use tokio::{net::TcpListener, task::JoinSet, time};
 
 use self::steps::{Request, Shape, Steps};
@@ -52,7 +52,7 @@ struct State {
     /// The number of faults so far, which identifies the current one.
     serial: u64,
     /// The faults whose held bytes must not arrive.
-    discarded: SortedSet<u64>,
+    discarded: BTreeSet<u64>,
 }
 
 /// Where a fault hits.
@@ -73,7 +73,7 @@ struct Fault {
     aim: Aim,
     shape: Shape,
     victim: Option<u16>,
-    refused_ids: SortedSet<Id>,
+    refused_ids: BTreeSet<Id>,
 }
 
 impl Proxy {
@@ -133,7 +133,7 @@ impl Proxy {
             shape: state.steps.shape(aim.step),
             aim,
             victim: None,
-            refused_ids: SortedSet::new(),
+            refused_ids: BTreeSet::new(),
         });
     }
 
@@ -142,7 +142,7 @@ impl Proxy {
     }
 
     /// Ends the fault, and delivers what it holds. Returns the input ids in the requests that it refused.
-    pub(crate) fn heal(&self) -> SortedSet<Id> {
+    pub(crate) fn heal(&self) -> BTreeSet<Id> {
         let fault = self.lock().fault.take();
         fault.map(|it| it.refused_ids).unwrap_or_default()
     }

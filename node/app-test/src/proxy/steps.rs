@@ -1,8 +1,9 @@
 //! Tells the steps of a conversation apart.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
-
-use seedlog_core::sorted::{SortedMap, StableSort};
+use std::{
+    collections::BTreeMap,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
+};
 
 use super::super::table::{ProxyStep, REGISTRY, STEPS_MAX};
 
@@ -40,7 +41,7 @@ impl Request {
 #[derive(Debug, Default)]
 pub(super) struct Steps {
     exchanges: u64,
-    seen: SortedMap<Shape, Seen>,
+    seen: BTreeMap<Shape, Seen>,
     /// In the order of their numbers, each with whether it carries ids.
     numbered: Vec<(Shape, bool)>,
 }
@@ -91,7 +92,7 @@ impl Steps {
             if shapes.is_empty() {
                 shapes.extend(self.seen.iter().max_by_key(|(_, it)| (it.count, it.last)));
             }
-            shapes.stable_sort_by_key(|(_, it)| it.first);
+            shapes.sort_by_key(|(_, it)| it.first);
             self.numbered.extend(
                 shapes
                     .into_iter()
@@ -115,9 +116,9 @@ impl Steps {
                 .iter()
                 .filter(|(shape, it)| is_usual(it) && is_new(shape)),
         );
-        new.stable_sort_by_key(|(_, it)| u64::MAX - it.count);
+        new.sort_by_key(|(_, it)| u64::MAX - it.count);
         new.truncate(STEPS_MAX - self.numbered.len());
-        new.stable_sort_by_key(|(_, it)| it.first);
+        new.sort_by_key(|(_, it)| it.first);
         self.numbered.extend(
             new.into_iter()
                 .map(|(shape, it)| (*shape, 2 * it.with_ids > it.count)),

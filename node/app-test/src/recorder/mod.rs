@@ -5,6 +5,7 @@ mod overruns;
 mod share;
 
 use std::{
+    collections::BTreeMap,
     ops::Range,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
@@ -19,7 +20,6 @@ use seedlog_core::{
         ProduceRequest, RequestBody, decode_request, decode_response,
         messages::{self, wire},
     },
-    sorted::SortedMap,
 };
 use seedlog_server::faults::{Observer, OnResponse};
 
@@ -48,9 +48,9 @@ struct State {
     /// Newer requests name a topic only by the id that Metadata returned.
     topics: Vec<(KafkaUuid, Arc<str>)>,
     /// By producer id.
-    ended_transactions: SortedMap<i64, u64>,
+    ended_transactions: BTreeMap<i64, u64>,
     /// When each producer added offsets to its open transaction.
-    open_commits: SortedMap<i64, Vec<Duration>>,
+    open_commits: BTreeMap<i64, Vec<Duration>>,
     events: usize,
     record_bytes: usize,
     /// While it is set, the faults hit only those Produce requests that have an overtaken record.
@@ -253,9 +253,9 @@ impl Recorder {
         state: &mut State,
         origin: Origin,
         request: &ProduceRequest,
-    ) -> SortedMap<Partition, Range<usize>> {
+    ) -> BTreeMap<Partition, Range<usize>> {
         let at = self.now();
-        let mut batches: SortedMap<Partition, Range<usize>> = SortedMap::new();
+        let mut batches: BTreeMap<Partition, Range<usize>> = BTreeMap::new();
         for (topic, data) in request
             .topics
             .iter()
@@ -345,7 +345,7 @@ impl Recorder {
 
     fn on_fetch(self: Arc<Self>, origin: Origin, request: &FetchRequest) -> OnResponse {
         let mut state = self.lock();
-        let mut requested = SortedMap::new();
+        let mut requested = BTreeMap::new();
         for (topic, fetch) in request
             .topics
             .iter()

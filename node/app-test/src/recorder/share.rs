@@ -1,13 +1,10 @@
 //! Records share groups: acquired records are a fetch, and accepted or rejected ones are a commit.
 
-use std::{ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc, time::Duration};
 
-use seedlog_core::{
-    protocol::{
-        KafkaString, KafkaUuid,
-        messages::{ShareAcknowledgeRequestData, ShareFetchRequestData},
-    },
-    sorted::SortedMap,
+use seedlog_core::protocol::{
+    KafkaString, KafkaUuid,
+    messages::{ShareAcknowledgeRequestData, ShareFetchRequestData},
 };
 use seedlog_server::faults::OnResponse;
 
@@ -24,7 +21,7 @@ struct Finished {
     origin: Origin,
     group: KafkaString,
     api: &'static str,
-    ranges: SortedMap<Partition, Vec<RangeInclusive<i64>>>,
+    ranges: BTreeMap<Partition, Vec<RangeInclusive<i64>>>,
 }
 
 impl Finished {
@@ -33,7 +30,7 @@ impl Finished {
             origin,
             group: group.unwrap_or_default(),
             api,
-            ranges: SortedMap::new(),
+            ranges: BTreeMap::new(),
         }
     }
 

@@ -1,14 +1,13 @@
 //! Runs --check, and again while the ids that it prints may only be late.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io::Read,
     path::PathBuf,
     process::ExitStatus,
     time::Duration,
 };
-
-use seedlog_core::sorted::SortedMap;
 
 use super::{
     super::{
@@ -27,7 +26,7 @@ struct Checked {
     /// Its last lines.
     output: Vec<String>,
     /// How often it printed each id.
-    printed: SortedMap<Id, usize>,
+    printed: BTreeMap<Id, usize>,
 }
 
 /// The instances have stopped. `input` is sorted.
@@ -118,7 +117,7 @@ async fn run_check(run: &Run<'_>, name: &str, script: &str, input: &[Id]) -> Res
     let (status, output) = run
         .run_command(name, run.shell(script).env("SEEDLOG_INPUT_IDS", &list))
         .await?;
-    let (mut text, mut printed) = (Vec::new(), SortedMap::new());
+    let (mut text, mut printed) = (Vec::new(), BTreeMap::new());
     File::open(&log)
         .and_then(|it| it.take(OUTPUT_BYTES_MAX).read_to_end(&mut text))
         .map_err(|error| format!("cannot read the output of the check: {error}"))?;
@@ -138,7 +137,7 @@ async fn has_duplicate(
     run: &Run<'_>,
     script: &str,
     input: &[Id],
-    printed: &SortedMap<Id, usize>,
+    printed: &BTreeMap<Id, usize>,
 ) -> Result<bool> {
     let others = Vec::from_iter(input.iter().copied().filter(|it| !printed.contains_key(it)));
     let Some((good, rest)) = others.split_first().filter(|_| !printed.is_empty()) else {

@@ -1,8 +1,10 @@
 //! Waits until every group has consumed every topic that it reads.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
-
-use seedlog_core::sorted::{SortedMap, SortedSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use super::{
     super::{
@@ -19,7 +21,7 @@ const QUIET: Duration = Duration::from_secs(1);
 const QUIET_BEFORE_CHECK: Duration = Duration::from_secs(6);
 
 /// One past the last committed record, by topic and partition.
-type Ends = SortedMap<Arc<str>, BTreeMap<i32, i64>>;
+type Ends = BTreeMap<Arc<str>, BTreeMap<i32, i64>>;
 
 impl Run<'_> {
     /// Returns a description of the lag if the application did not finish in time.
@@ -77,7 +79,7 @@ impl Run<'_> {
 
     async fn consumed_ends(&mut self) -> Result<Ends> {
         let (inputs, client) = (self.args.workload.input_topics(), self.client.clone());
-        let topics: SortedSet<_> = self.recorder.read(|history| {
+        let topics: BTreeSet<_> = self.recorder.read(|history| {
             let consumed = history
                 .consumed
                 .iter()
@@ -118,7 +120,7 @@ impl Run<'_> {
     }
 
     /// Returns how many input records below these ends the readers have yet to commit.
-    pub(crate) async fn uncommitted_input(&self, ends: &SortedMap<Partition, i64>) -> i64 {
+    pub(crate) async fn uncommitted_input(&self, ends: &BTreeMap<Partition, i64>) -> i64 {
         let mut count = 0;
         for topic in self.args.workload.input_topics() {
             for (_, offsets) in self.offsets(&topic).await {
@@ -135,7 +137,7 @@ impl Run<'_> {
 
     /// Returns the offsets of each group that reads a topic, or the fetch offsets if none does.
     async fn offsets(&self, topic: &str) -> Vec<(String, BTreeMap<i32, i64>)> {
-        let (groups, positions): (SortedSet<_>, _) = self.recorder.read(|history| {
+        let (groups, positions): (BTreeSet<_>, _) = self.recorder.read(|history| {
             let partitions = || {
                 history
                     .consumed

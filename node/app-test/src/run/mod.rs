@@ -12,6 +12,7 @@ mod verdict;
 
 use std::{
     cell::Cell,
+    collections::BTreeMap,
     fmt::Display,
     pin::pin,
     process::{Command, ExitStatus},
@@ -20,7 +21,6 @@ use std::{
 };
 
 use seedlog_commands::output::print_note;
-use seedlog_core::sorted::SortedMap;
 use seedlog_server::{
     client::{Admin, Client, connect},
     embedded::Cluster,
@@ -69,7 +69,7 @@ pub(crate) struct Run<'a> {
     instances: Vec<Instance>,
     pub(crate) input: Input,
     pub(crate) timing: Timing,
-    pub(crate) proxies: SortedMap<String, Arc<Proxy>>,
+    pub(crate) proxies: BTreeMap<String, Arc<Proxy>>,
     wait: Option<Wait>,
     client: Client,
     pub(crate) admin: Admin,

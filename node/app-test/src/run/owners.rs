@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use seedlog_core::sorted::StableSort;
-
 use super::{
     super::{
         brokers,
@@ -35,7 +33,7 @@ impl Run<'_> {
                 }
             });
         }
-        unfetched.stable_sort();
+        unfetched.sort();
         let (at, _) = *unfetched.first()?;
         let suspect = self
             .faults

@@ -1,8 +1,11 @@
 //! Detects when the application works again after a fault, and which instance hangs if it does not.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
-use seedlog_core::sorted::{SortedMap, SortedSet};
 use seedlog_server::client;
 
 use super::{
@@ -61,7 +64,7 @@ impl Progress<'_> {
             .then_some(("writing and committing", at))
     }
 
-    fn has_recovered(&self, ends: &SortedMap<Partition, i64>) -> bool {
+    fn has_recovered(&self, ends: &BTreeMap<Partition, i64>) -> bool {
         let Self {
             history,
             since,
@@ -99,7 +102,7 @@ impl Run<'_> {
     pub(crate) async fn await_recovery(&mut self, is_thorough: bool) -> Result<bool> {
         self.await_closed_connections().await?;
         let deadline = self.now() + self.args.timeout() + self.timing.period();
-        let topics: SortedSet<_> = self
+        let topics: BTreeSet<_> = self
             .args
             .workload
             .all_topics()
@@ -169,7 +172,7 @@ impl Run<'_> {
                     format!("its last request apart from fetches and heartbeats: {api}"),
                 )
             });
-            let events: SortedSet<_> = request
+            let events: BTreeSet<_> = request
                 .into_iter()
                 .chain(fault.map(|it| line(it.time.start, format!("fault {it}"))))
                 .collect();
@@ -223,8 +226,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    pub(crate) async fn input_ends(&self) -> client::Result<SortedMap<Partition, i64>> {
-        let mut ends = SortedMap::new();
+    pub(crate) async fn input_ends(&self) -> client::Result<BTreeMap<Partition, i64>> {
+        let mut ends = BTreeMap::new();
         for topic in self.args.workload.input_topics() {
             for (index, end) in self.admin.end_offsets(&topic).await? {
                 ends.insert(
@@ -239,7 +242,7 @@ impl Run<'_> {
         Ok(ends)
     }
 
-    async fn is_replicated(&self, topics: &SortedSet<Arc<str>>) -> bool {
+    async fn is_replicated(&self, topics: &BTreeSet<Arc<str>>) -> bool {
         for topic in topics {
             // An error means that the application has deleted the topic.
             let partitions = self.admin.partitions(topic).await.unwrap_or_default();

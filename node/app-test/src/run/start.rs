@@ -1,8 +1,12 @@
 //! Prepares the topics, and detects from its requests when the application has started.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
-use seedlog_core::sorted::{SortedMap, SortedSet};
 use seedlog_server::{
     client::{ErrorCode, Topic},
     embedded::Cluster,
@@ -37,8 +41,8 @@ pub(super) async fn proxies(
     args: &TestArgs,
     directory: &mut Directory,
     tasks: &mut JoinSet<()>,
-) -> io::Result<SortedMap<String, Arc<Proxy>>> {
-    let mut proxies = SortedMap::new();
+) -> io::Result<BTreeMap<String, Arc<Proxy>>> {
+    let mut proxies = BTreeMap::new();
     for (name, target) in &args.faults.proxies {
         let proxy = Proxy::new(name, target);
         directory.proxies.push((0, name.clone(), target.clone()));
@@ -121,7 +125,7 @@ impl<'a> Run<'a> {
             .with("request.timeout.ms", 30_000)
             .admin()
             .map_err(|error| error.to_string())?;
-        for topic in SortedSet::from_iter(self.args.workload.all_topics()) {
+        for topic in BTreeSet::from_iter(self.args.workload.all_topics()) {
             if let Err(error) = admin
                 .create_topic(Topic::new(topic, self.args.workload.partitions))
                 .await

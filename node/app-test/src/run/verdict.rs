@@ -1,8 +1,6 @@
 //! Takes a run through its faults, and gathers the evidence for its verdict.
 
-use std::{sync::Arc, time::Duration};
-
-use seedlog_core::sorted::SortedSet;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::{
     super::{
@@ -25,7 +23,7 @@ pub(super) struct Ending {
     history: History,
     logs: Logs,
     inputs: Vec<String>,
-    accepted: SortedSet<Id>,
+    accepted: BTreeSet<Id>,
     lag: Option<String>,
     hung: Vec<Finding>,
 }
@@ -148,7 +146,7 @@ impl Run<'_> {
         ending.history = self.recorder.read(History::clone);
         let named = self.args.workload.all_topics().map(Arc::from);
         let (topics, client) = (
-            SortedSet::from_iter(named.chain(ending.history.topics())),
+            BTreeSet::from_iter(named.chain(ending.history.topics())),
             self.client.clone(),
         );
         let logs = self

@@ -1,9 +1,8 @@
 //! The faults at a call, and the outcomes after which the application goes on.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use rand::RngExt;
-use seedlog_core::sorted::{SortedMap, StableSort};
 
 use super::{
     super::{
@@ -99,7 +98,7 @@ impl Scenario<'_, '_> {
             _ => String::new(),
         };
         self.finish(trap).await?;
-        let mut hits = SortedMap::new();
+        let mut hits = BTreeMap::new();
         trap.count_hits(self.run, self.victim, &mut hits);
 
         if cell.has_two_rounds() && self.await_recovery().await? {
@@ -210,7 +209,7 @@ fn reaction(
         .commits_since(since)
         .filter(|it| it.instance == instance);
     let mut times = Vec::from_iter(commits.map(|it| it.at).chain([since]));
-    times.stable_sort();
+    times.sort();
     if history.has_event(instance, Event::Exit, time.clone()) {
         Some(Reaction::Exit)
     } else if history.has_event(instance, Event::Abort, time) {

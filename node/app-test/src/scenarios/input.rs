@@ -1,7 +1,6 @@
 //! Faults that come with the input: bursts, and bad records.
 
 use rand::RngExt;
-use seedlog_core::sorted::StableSort;
 
 use super::{
     super::args::BadInput, Detail, History, REACTION_TIME, Result, SHORT_TIMEOUT, Scenario,
@@ -51,7 +50,7 @@ impl Scenario<'_, '_> {
                     it,
                 )
             }));
-            moments.stable_sort();
+            moments.sort();
             for (at, instance) in moments {
                 self.run.sleep(at.saturating_sub(self.run.now())).await?;
                 // A service that --feed calls may show nothing of its work for a while.

@@ -1,8 +1,6 @@
 //! A backlog as after an outage of the application, which it must work off within its own limits.
 
-use std::time::Duration;
-
-use seedlog_core::sorted::SortedMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use super::{
     super::{
@@ -117,7 +115,7 @@ impl Scenario<'_, '_> {
     }
 
     /// Lets the application finish what it has fetched, so that its next work is the backlog. Returns how far it has fetched.
-    async fn finish_fetched(&mut self) -> Result<SortedMap<Partition, i64>> {
+    async fn finish_fetched(&mut self) -> Result<BTreeMap<Partition, i64>> {
         // A fetch that still waits at a broker would take the start of the backlog as a batch of its own.
         let partitions = self.run.args.workload.partitions.unsigned_abs();
         self.run
@@ -127,7 +125,7 @@ impl Scenario<'_, '_> {
         self.run.sleep(REACTION_TIME / 2).await?;
 
         let inputs = self.run.args.workload.input_topics();
-        let fetched: SortedMap<_, _> = self.run.recorder.read(|history| {
+        let fetched: BTreeMap<_, _> = self.run.recorder.read(|history| {
             let consumed = history.consumed.iter().filter(|(it, _)| it.is_in(&inputs));
             consumed
                 .map(|(partition, it)| (partition.clone(), it.fetched_end()))
@@ -150,7 +148,7 @@ impl Scenario<'_, '_> {
     async fn feed(
         &mut self,
         records: u32,
-        before: &SortedMap<Partition, i64>,
+        before: &BTreeMap<Partition, i64>,
         deadline: Duration,
     ) -> Result<()> {
         self.run.input.load.set_burst(records);
@@ -165,7 +163,7 @@ impl Scenario<'_, '_> {
     async fn await_catch_up(
         &mut self,
         records: u32,
-        ends: &SortedMap<Partition, i64>,
+        ends: &BTreeMap<Partition, i64>,
     ) -> Result<bool> {
         // One instance may take the whole backlog in one batch.
         let instances = usize::from(self.run.args.instances);
@@ -207,7 +205,7 @@ impl Scenario<'_, '_> {
         }
     }
 
-    async fn ends(&self) -> Result<SortedMap<Partition, i64>> {
+    async fn ends(&self) -> Result<BTreeMap<Partition, i64>> {
         let ends = self.run.input_ends().await;
         ends.map_err(|error| format!("cannot read the input: {error}"))
     }
@@ -215,8 +213,8 @@ impl Scenario<'_, '_> {
     /// Each repeated --input gets every id.
     fn ids_between(
         &self,
-        before: &SortedMap<Partition, i64>,
-        after: &SortedMap<Partition, i64>,
+        before: &BTreeMap<Partition, i64>,
+        after: &BTreeMap<Partition, i64>,
     ) -> u32 {
         let records = after.values().sum::<i64>() - before.values().sum::<i64>();
         u32::try_from(records).unwrap_or(0) / self.run.args.workload.inputs.len() as u32

@@ -8,9 +8,8 @@ mod long_backlog;
 mod processes;
 mod trap;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use seedlog_core::sorted::SortedSet;
 use seedlog_server::faults::{Action, Fault, FaultId};
 
 use super::{
@@ -43,13 +42,13 @@ struct Scenario<'r, 'a> {
     is_required: bool,
     /// The application no longer works.
     is_stuck: bool,
-    victims: SortedSet<u16>,
+    victims: BTreeSet<u16>,
     aftermath: Aftermath,
     /// Why the trigger did not come.
     miss: String,
     kills: usize,
     duplicates: Vec<Id>,
-    refused: SortedSet<Id>,
+    refused: BTreeSet<Id>,
 }
 
 /// Injects a fault and heals it. Also returns whether the application is stuck.
@@ -72,12 +71,12 @@ pub(crate) async fn perform(
         is_retry,
         is_required: entry.is_required,
         is_stuck: false,
-        victims: SortedSet::new(),
+        victims: BTreeSet::new(),
         aftermath: Aftermath::default(),
         miss: "its trigger did not come".to_owned(),
         kills: 0,
         duplicates: Vec::new(),
-        refused: SortedSet::new(),
+        refused: BTreeSet::new(),
     };
     let detail = match &entry.kind {
         Kind::Cell(cell) => it.at_call(cell).await?,

@@ -1,9 +1,12 @@
 //! Kills, pauses and restarts an instance at one of its requests.
 
-use std::{sync::Weak, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Weak,
+    time::Duration,
+};
 
 use rustix::process::Signal;
-use seedlog_core::sorted::{SortedMap, SortedSet};
 
 use super::{
     super::{
@@ -21,7 +24,7 @@ const HEARTBEAT_TIME: Duration = Duration::from_millis(3200);
 impl Scenario<'_, '_> {
     pub(super) async fn kill_before_first_commit(&mut self) -> Result<Detail> {
         let (preferred, instances) = (self.victim, 1..=self.run.args.instances);
-        let holds = SortedMap::from_iter(instances.clone().map(|instance| {
+        let holds = BTreeMap::from_iter(instances.clone().map(|instance| {
             let hold = Fault::new(Action::HoldRequest).listener(listener(instance));
             (
                 instance,
@@ -193,7 +196,7 @@ impl Scenario<'_, '_> {
         ))
     }
 
-    fn members(&self, instance: u16) -> SortedSet<Member> {
+    fn members(&self, instance: u16) -> BTreeSet<Member> {
         self.run
             .recorder
             .read(|it| Some(it.incarnations.get(&instance)?.members.clone()))

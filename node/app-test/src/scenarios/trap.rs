@@ -1,8 +1,6 @@
 //! Catches an instance at one of its calls.
 
-use std::{sync::Arc, time::Duration};
-
-use seedlog_core::sorted::SortedMap;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use super::{
     super::{
@@ -45,7 +43,7 @@ impl Trap {
     }
 
     /// Adds the calls of each instance that it has hit. Before the victim is known, it may hit others too.
-    pub(super) fn count_hits(&self, run: &Run<'_>, victim: u16, hits: &mut SortedMap<u16, u64>) {
+    pub(super) fn count_hits(&self, run: &Run<'_>, victim: u16, hits: &mut BTreeMap<u16, u64>) {
         let Self::Brokers(faults) = self else {
             *hits.entry(victim).or_default() += 1;
             return;
@@ -297,7 +295,7 @@ pub(super) fn describe(call: &Call) -> String {
 }
 
 /// Names the calls that a fault has hit, as in `2 Produce requests of instance 1 and 1 of instance 2`.
-pub(super) fn describe_hits(call: &Call, hits: &SortedMap<u16, u64>) -> String {
+pub(super) fn describe_hits(call: &Call, hits: &BTreeMap<u16, u64>) -> String {
     let counts = hits.iter().enumerate().map(|(index, (instance, count))| {
         let what = match (index, count) {
             (0, 1) => describe(call) + " ",

@@ -1,8 +1,9 @@
 //! What the application was seen to do, which decides the rows of the table.
 
-use std::time::Duration;
-
-use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::{
     super::{
@@ -24,7 +25,7 @@ pub(crate) struct Profile {
     /// The written topics: the outputs, and then the rarest.
     pub(super) topics: Vec<String>,
     /// Those that the quiet application wrote. The others may need an error or a restart.
-    pub(super) regular_topics: SortedSet<String>,
+    pub(super) regular_topics: BTreeSet<String>,
     pub(super) writes_regularly: bool,
     pub(super) has_weak_acks: bool,
     pub(super) has_plain_producer: bool,
@@ -37,7 +38,7 @@ pub(crate) struct Profile {
     pub(super) has_parallel_workers: bool,
     /// The API that commits its offsets.
     pub(super) commit: Option<&'static str>,
-    pub(super) apis: SortedSet<&'static str>,
+    pub(super) apis: BTreeSet<&'static str>,
     pub(super) steps: Vec<ProxyStep>,
 }
 
@@ -137,13 +138,13 @@ impl Profile {
 }
 
 fn topics(history: &History, args: &TestArgs) -> Vec<String> {
-    let mut counts: SortedMap<&str, usize> = SortedMap::new();
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for write in history.acknowledged_since(Duration::ZERO) {
         *counts.entry(&write.partition.topic).or_default() += 1;
     }
     let outputs = args.workload.output_topics();
     let mut topics = Vec::from_iter(counts.keys().map(ToString::to_string));
-    topics.stable_sort_by_key(|it| (!outputs.contains(it), counts[&**it]));
+    topics.sort_by_key(|it| (!outputs.contains(it), counts[&**it]));
     topics.truncate(TOPICS_MAX);
     for named in args.faults.only.iter().filter_map(Selector::topic) {
         if !topics.iter().any(|it| it == named) {

@@ -1,5 +1,6 @@
+use std::collections::BTreeSet;
+
 use clap::{Args, FromArgMatches};
-use seedlog_core::sorted::SortedSet;
 
 use super::{super::plan::Coverage, *};
 use crate::plan;
@@ -35,7 +36,7 @@ fn sink() -> Profile {
     };
     Profile {
         topics: Vec::new(),
-        regular_topics: SortedSet::new(),
+        regular_topics: BTreeSet::new(),
         writes_regularly: false,
         steps: vec![step(1), step(2)],
         ..copier()
@@ -121,7 +122,7 @@ fn a_released_name_means_the_cell_that_suits_the_application() {
         ["kill-before:Produce/out"; 2]
     );
     assert_eq!(
-        SortedSet::from_iter(cells(&sink(), "--only proxy-kill:DB")),
+        BTreeSet::from_iter(cells(&sink(), "--only proxy-kill:DB")),
         ["kill-after:DB/1", "kill-after:DB/2"]
             .map(String::from)
             .into()
@@ -214,7 +215,7 @@ fn later_runs_try_every_fault_once_and_then_start_again() {
             coverage.wrap_around(&table, &args);
         }
         assert_eq!(
-            (names.len(), SortedSet::from_iter(&names).len()),
+            (names.len(), BTreeSet::from_iter(&names).len()),
             (table.len(), table.len())
         );
     }

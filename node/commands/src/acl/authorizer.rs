@@ -11,8 +11,8 @@ use seedlog_core::{
 
 use crate::{
     bootstrap::{Bootstrap, CommandError, unless_denied},
-    extended_session::{ExtendedSession, check, wire},
     features,
+    session::{Session, check, wire},
 };
 
 pub(super) const OPEN_WITHOUT_ACL: &str = "allow.everyone.if.no.acl.found";
@@ -27,7 +27,7 @@ pub(super) struct Authorizer {
 
 impl Authorizer {
     pub(super) async fn describe(cluster: &Bootstrap) -> Result<Self, CommandError> {
-        let mut session = ExtendedSession::new(cluster)?;
+        let mut session = Session::new(cluster)?;
         let brokers = features::describe(&mut session).await?;
 
         let mut settings = None;

@@ -5,7 +5,7 @@ use seedlog_core::AclFlaw;
 use super::{
     AclCreation, ChangeArgs, Operation, RESOURCES, authorizer::Authorizer, name, operation_name,
 };
-use crate::{bootstrap::CommandError, extended_session::wire, output::print_error};
+use crate::{bootstrap::CommandError, output::print_error, session::wire};
 
 const NO_PATTERNS: &str =
     "* is a wildcard only on its own; for a prefix, omit it and add --prefixed";

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use seedlog_core::{
     AclFlaw, AclOrigin,
     protocol::messages::{CreateAclsRequestData, create_acls_request::AclCreation},
-    sorted::StableSort,
 };
 
 use super::{
@@ -15,8 +14,8 @@ use super::{
 };
 use crate::{
     bootstrap::{Bootstrap, CommandError},
-    extended_session::{ExtendedSession, check},
     output::{print, print_error},
+    session::{Session, check},
 };
 
 const PER_REQUEST: usize = 1_000;
@@ -37,7 +36,7 @@ pub(crate) struct CopyMode {
 
 impl SourceAcls {
     pub(crate) async fn read(source: &Bootstrap) -> Result<Self, CommandError> {
-        let acls = find(&mut ExtendedSession::new(source)?, None, None).await?;
+        let acls = find(&mut Session::new(source)?, None, None).await?;
         let authorizer = Authorizer::describe(source).await?;
         Ok(Self { acls, authorizer })
     }
@@ -48,7 +47,7 @@ impl SourceAcls {
         cluster: &Bootstrap,
         mode: CopyMode,
     ) -> Result<(), CommandError> {
-        let mut session = ExtendedSession::new(cluster)?;
+        let mut session = Session::new(cluster)?;
         let existing = find(&mut session, None, None).await?;
         let here = Authorizer::describe(cluster).await?;
 
@@ -183,7 +182,7 @@ impl CopyMode {
 
 /// Those that deny come first, so that a failure halfway admits nobody whom the source rejects.
 async fn add(
-    session: &mut ExtendedSession<'_>,
+    session: &mut Session<'_>,
     acls: &mut [AclCreation],
     mode: CopyMode,
 ) -> Result<(), CommandError> {
@@ -193,7 +192,7 @@ async fn add(
         (_, DENY) => 0,
         _ => 1,
     };
-    acls.stable_sort_by_key(|acl| (turn(acl), acl.permission_type != DENY));
+    acls.sort_by_key(|acl| (turn(acl), acl.permission_type != DENY));
 
     let turns = acls.chunk_by(|one, next| turn(one) == turn(next));
     for chunk in turns.flat_map(|turn| turn.chunks(PER_REQUEST)) {

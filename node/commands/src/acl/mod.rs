@@ -19,9 +19,9 @@ use self::authorizer::Authorizer;
 pub(crate) use self::copy::{CopyMode, SourceAcls};
 use super::{
     bootstrap::{Bootstrap, CommandError, unless_denied},
-    extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
     output::{print, print_error},
+    session::{Session, check, wire},
 };
 
 // Kafka's codes, and their names from code 2 on.
@@ -283,7 +283,7 @@ pub async fn run(command: &AclCommand) -> Result<(), CommandError> {
 
 /// Returns the stored ACLs, optionally only those of a principal or those that apply to a resource.
 async fn find(
-    session: &mut ExtendedSession<'_>,
+    session: &mut Session<'_>,
     principal: Option<&str>,
     resource: Option<(i8, &str)>,
 ) -> Result<Vec<AclCreation>, CommandError> {
@@ -333,7 +333,7 @@ async fn add(args: &ChangeArgs, is_forced: bool) -> Result<(), CommandError> {
     }
 
     let request = CreateAclsRequestData::default().with_creations(acls);
-    let mut session = ExtendedSession::new(&args.bootstrap)?;
+    let mut session = Session::new(&args.bootstrap)?;
     let existing = unless_denied(find(&mut session, Some(&args.principal), None).await)?;
     if args.cluster
         && !is_forced
@@ -383,7 +383,7 @@ async fn remove(args: &ChangeArgs, all: bool) -> Result<(), CommandError> {
         ..DeleteAclsFilter::default()
     });
     let request = DeleteAclsRequestData::default().with_filters(filters.chain(every).collect());
-    let response = ExtendedSession::new(&args.bootstrap)?
+    let response = Session::new(&args.bootstrap)?
         .request(None, &request, |response| {
             response.filter_results.iter().try_for_each(|result| {
                 check(result.error_code, result.error_message.as_ref())?;
@@ -428,7 +428,7 @@ async fn list(args: &ListArgs) -> Result<(), CommandError> {
     let resource = resources
         .into_iter()
         .find_map(|(kind, name)| Some((kind, name?)));
-    let mut session = ExtendedSession::new(&args.listing.bootstrap)?;
+    let mut session = Session::new(&args.listing.bootstrap)?;
     let acls = find(&mut session, args.principal.as_deref(), resource).await?;
     let rows = BTreeSet::from_iter(acls.iter().map(|acl| {
         [

@@ -10,7 +10,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, BufWriter, StdoutLock, Write},
     process::ExitCode,
-    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    cell::Cell,
     time::Duration,
 };
 
@@ -101,7 +101,7 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted", value_parser = isolation_level)]
     isolation_level: IsolationLevel,
     /// Exit after this many records
-    #[arg(short = 'n', long, alias = "max", value_name = "N")]
+    #[arg(short = 'n', long, value_name = "N")]
     max_messages: Option<u64>,
     /// Exit once every partition has been read to its end
     #[arg(short = 'e', long)]
@@ -128,29 +128,29 @@ pub struct ConsoleConsumer {
     pub skips_checksums: bool,
 }
 
-/// What a run has done, also if it fails. It is part of the parsed command line, which was released as `Sync`.
+/// What a run has done, also if it fails.
 #[derive(Debug, Default)]
 pub struct Tally {
     /// Includes a record that could not be formatted.
-    records: AtomicU64,
-    has_timed_out: AtomicBool,
+    records: Cell<u64>,
+    has_timed_out: Cell<bool>,
 }
 
 impl Tally {
     pub fn records(&self) -> u64 {
-        self.records.load(Ordering::Relaxed)
+        self.records.get()
     }
 
     pub fn has_timed_out(&self) -> bool {
-        self.has_timed_out.load(Ordering::Relaxed)
+        self.has_timed_out.get()
     }
 
     pub fn on_timeout(&self) {
-        self.has_timed_out.store(true, Ordering::Relaxed);
+        self.has_timed_out.set(true);
     }
 
     fn set_records(&self, count: u64) {
-        self.records.store(count, Ordering::Relaxed);
+        self.records.set(count);
     }
 }
 

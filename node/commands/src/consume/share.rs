@@ -27,10 +27,10 @@ use tokio::time::{self, Instant};
 
 use super::{ConsumeArgs, format::Format, stdout::Stdout};
 use crate::{
-    bootstrap::{CommandError, Session, unexpected},
-    extended_session::{ExtendedSession, check, wire},
+    bootstrap::{CommandError, unexpected},
     interrupts::Interrupts,
     output::{print_error, print_note},
+    session::{Session, check, wire},
 };
 
 const ACCEPT: i8 = 1;
@@ -60,7 +60,7 @@ struct Member<'a> {
     id: String,
     format: Format,
     stdout: Stdout,
-    brokers: ExtendedSession<'a>,
+    brokers: Session<'a>,
     metadata: Session<'a>,
     /// `None` while it is stale.
     cluster: Option<Cluster>,
@@ -86,8 +86,8 @@ pub(super) async fn run(
         id: Uuid::from_random(id).to_string(),
         format: args.format.format(&args.bootstrap)?,
         stdout: Stdout::open()?,
-        brokers: ExtendedSession::for_records(&args.bootstrap, client),
-        metadata: args.bootstrap.session()?,
+        brokers: Session::for_records(&args.bootstrap, client),
+        metadata: Session::new(&args.bootstrap)?,
         cluster: None,
         coordinator: None,
         epoch: 0,
@@ -107,9 +107,7 @@ pub(super) async fn run(
 fn is_transient(error: &CommandError) -> bool {
     match error {
         CommandError::Request(RequestError::Rejected(error)) => error.code.is_retriable(),
-        CommandError::Request(RequestError::TimedOut(_))
-        | CommandError::Admin(_)
-        | CommandError::Unreachable { .. } => true,
+        CommandError::Request(RequestError::TimedOut(_)) | CommandError::Unreachable { .. } => true,
         _ => false,
     }
 }
@@ -224,7 +222,6 @@ impl Member<'_> {
             .metadata
             .call(AdminCall::DescribeTopics { topics })
             .await?
-            .response
         {
             AdminResult::Cluster(cluster) => Ok(cluster),
             _ => Err(unexpected()),

@@ -22,6 +22,7 @@ use seedlog_server::{
     faults::{Registry, SchemaPorts, Supervisor, http},
     logging, monitor, node,
     node::{Bound, StartError},
+    recording::RecordedBroker,
     shard::{Exit, Stop},
     signals::SignalRelay,
 };
@@ -240,7 +241,7 @@ fn run_nodes(
                     nodes_in_process: count,
                     kill: None,
                 };
-                node::run_bound_broker(bound, Box::new(ready), Stop::Channel(wishes))
+                node::run_bound(bound, RecordedBroker::new, ready, Stop::Channel(wishes))
             })
         };
         let run = move || {
@@ -316,8 +317,7 @@ fn worse(one: Ended, other: Ended) -> Ended {
     }
 }
 
-/// The released name in log filters and JSON logs.
-const LOG_TARGET: &str = "seedlog::cli::dev::several";
+const LOG_TARGET: &str = "seedlog::cli::dev";
 
 /// Controllers are reached only from within this process.
 const LOOPBACK: &str = "127.0.0.1";

@@ -12,16 +12,16 @@ use std::{
 
 use clap::{Subcommand, builder::NonEmptyStringValueParser};
 use seedlog_core::{
-    client::{AdminRequest, OffsetSpec, RequestError},
+    client::{AdminCall, OffsetSpec, RequestError},
     protocol::ErrorCode,
 };
 
 pub use self::queries::Queries;
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on},
-    extended_session::ExtendedSession,
     json,
     output::{cell, print, print_error, print_table},
+    session::Session,
 };
 
 /// Commands about groups.
@@ -167,11 +167,11 @@ async fn list(args: &ListArgs) -> Result<bool, CommandError> {
 }
 
 async fn delete(args: &DeleteArgs) -> Result<bool, CommandError> {
-    let mut session = ExtendedSession::new(&args.bootstrap)?;
+    let mut session = Session::new(&args.bootstrap)?;
     let mut succeeded = true;
     for group in args.names.groups() {
         match session
-            .call(AdminRequest::DeleteGroup {
+            .call(AdminCall::DeleteGroup {
                 group: group.clone(),
             })
             .await

@@ -3,52 +3,47 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::{
-    client::{
-        AdminCall, AdminRequest, AdminResponse, AdminResult, GroupDescription, GroupListing,
-        OffsetSpec, RequestError,
-    },
+    client::{AdminCall, AdminResult, GroupDescription, GroupListing, OffsetSpec, RequestError},
     ids::{Offset, TopicName, TopicPartition},
     protocol::ErrorCode,
 };
 
 use super::{code, share::ShareOffsets};
 use crate::{
-    bootstrap::{Bootstrap, CommandError, Session, unexpected},
-    extended_session::ExtendedSession,
+    bootstrap::{Bootstrap, CommandError, unexpected},
+    session::Session,
 };
 
 pub(super) type Offsets = BTreeMap<TopicPartition, Offset>;
 
 pub struct Queries<'a> {
-    coordinators: ExtendedSession<'a>,
-    leaders: Session<'a>,
+    session: Session<'a>,
 }
 
 impl<'a> Queries<'a> {
     pub fn new(bootstrap: &'a Bootstrap) -> Result<Self, CommandError> {
         Ok(Self {
-            coordinators: ExtendedSession::new(bootstrap)?,
-            leaders: bootstrap.session()?,
+            session: Session::new(bootstrap)?,
         })
     }
 
     pub(crate) async fn groups(&mut self) -> Result<BTreeMap<String, GroupListing>, CommandError> {
-        match self.coordinators.call(AdminRequest::ListGroups).await? {
-            AdminResponse::Groups(groups) => Ok(groups),
+        match self.session.call(AdminCall::ListGroups).await? {
+            AdminResult::Groups(groups) => Ok(groups),
             _ => Err(unexpected()),
         }
     }
 
     pub(super) async fn describe(&mut self, group: &str) -> Result<GroupDescription, CommandError> {
-        let request = AdminRequest::DescribeGroup {
+        let request = AdminCall::DescribeGroup {
             group: group.to_owned(),
         };
-        let response = match self.coordinators.call(request).await {
+        let response = match self.session.call(request).await {
             Err(error) if code(&error) == Some(ErrorCode::GroupIdNotFound) => {
-                let request = AdminRequest::DescribeShareGroup {
+                let request = AdminCall::DescribeShareGroup {
                     group: group.to_owned(),
                 };
-                self.coordinators.call(request).await.map_err(|other| {
+                self.session.call(request).await.map_err(|other| {
                     let is_unsupported =
                         matches!(other, CommandError::Request(RequestError::Unsupported(_)))
                             || code(&other) == Some(ErrorCode::UnsupportedVersion);
@@ -58,15 +53,15 @@ impl<'a> Queries<'a> {
             response => response?,
         };
         match response {
-            AdminResponse::Group(description) => Ok(description),
+            AdminResult::Group(description) => Ok(description),
             _ => Err(unexpected()),
         }
     }
 
     pub(crate) async fn is_share_group(&mut self, group: &str) -> bool {
         let group = group.to_owned();
-        self.coordinators
-            .call(AdminRequest::DescribeShareGroup { group })
+        self.session
+            .call(AdminCall::DescribeShareGroup { group })
             .await
             .is_ok()
     }
@@ -75,21 +70,21 @@ impl<'a> Queries<'a> {
         &mut self,
         group: &str,
     ) -> Result<ShareOffsets, CommandError> {
-        let request = AdminRequest::FetchShareOffsets {
+        let request = AdminCall::FetchShareOffsets {
             group: group.to_owned(),
         };
-        match self.coordinators.call(request).await? {
-            AdminResponse::ShareOffsets(offsets) => Ok(offsets),
+        match self.session.call(request).await? {
+            AdminResult::ShareOffsets(offsets) => Ok(offsets),
             _ => Err(unexpected()),
         }
     }
 
     pub(crate) async fn committed(&mut self, group: &str) -> Result<Offsets, CommandError> {
-        let request = AdminRequest::FetchOffsets {
+        let request = AdminCall::FetchOffsets {
             group: group.to_owned(),
         };
-        match self.coordinators.call(request).await? {
-            AdminResponse::Offsets(offsets) => Ok(offsets),
+        match self.session.call(request).await? {
+            AdminResult::CommittedOffsets(offsets) => Ok(offsets),
             _ => Err(unexpected()),
         }
     }
@@ -102,12 +97,12 @@ impl<'a> Queries<'a> {
     ) -> Result<BTreeMap<TopicPartition, ErrorCode>, CommandError> {
         let group = group.to_owned();
         let request = if is_share {
-            AdminRequest::AlterShareOffsets { group, offsets }
+            AdminCall::AlterShareOffsets { group, offsets }
         } else {
-            AdminRequest::CommitOffsets { group, offsets }
+            AdminCall::CommitOffsets { group, offsets }
         };
-        match self.coordinators.call(request).await? {
-            AdminResponse::Committed(results) => Ok(results),
+        match self.session.call(request).await? {
+            AdminResult::Committed(results) => Ok(results),
             _ => Err(unexpected()),
         }
     }
@@ -129,7 +124,7 @@ impl<'a> Queries<'a> {
         let call = AdminCall::DescribeTopics {
             topics: Some(topics),
         };
-        let AdminResult::Cluster(cluster) = self.leaders.call(call).await?.response else {
+        let AdminResult::Cluster(cluster) = self.session.call(call).await? else {
             return Err(unexpected());
         };
         let online = partitions
@@ -138,7 +133,7 @@ impl<'a> Queries<'a> {
         let call = AdminCall::ListOffsets {
             specs: online.map(|partition| (partition.clone(), spec)).collect(),
         };
-        let AdminResult::Offsets(listed) = self.leaders.call(call).await?.response else {
+        let AdminResult::Offsets(listed) = self.session.call(call).await? else {
             return Err(unexpected());
         };
         let found = listed

@@ -179,7 +179,9 @@ fn is_timeout(error: &CommandError) -> bool {
         CommandError::Request(RequestError::Rejected(error)) => {
             matches!(error.code, NotController | RequestTimedOut)
         }
-        CommandError::Request(RequestError::TimedOut(_)) | CommandError::Message(_) => true,
+        CommandError::Request(RequestError::TimedOut(_))
+        | CommandError::Undecided(_)
+        | CommandError::Message(_) => true,
         _ => false,
     }
 }

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::{Named, Selection, failure};
 use crate::{
     bootstrap::{Bootstrap, CommandError},
-    extended_session::{ExtendedSession, check},
+    session::{Session, check},
 };
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -30,7 +30,7 @@ const LAG_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct LinkSession<'a> {
     bootstrap: &'a Bootstrap,
-    session: ExtendedSession<'a>,
+    session: Session<'a>,
     name: Option<&'a str>,
     /// The latest metadata that any response has shown.
     metadata_offset: Offset,
@@ -45,7 +45,7 @@ impl<'a> LinkSession<'a> {
     ) -> Result<Self, CommandError> {
         Ok(Self {
             bootstrap,
-            session: ExtendedSession::new(bootstrap)?,
+            session: Session::new(bootstrap)?,
             name,
             metadata_offset: 0,
             accepts_weaker: false,

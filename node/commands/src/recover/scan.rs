@@ -7,9 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use seedlog_core::{
-    sorted::StableSort,
-    storage::{DirEntry, EntryKind, FaultKind, FileId, FileOp, OpResult, StorageFault},
+use seedlog_core::storage::{
+    DirEntry, EntryKind, FaultKind, FileId, FileOp, OpResult, StorageFault,
 };
 
 pub(super) fn read_only(root: &Path) -> impl FnMut(FileOp) -> Result<OpResult, StorageFault> {
@@ -50,7 +49,7 @@ pub(super) fn perform(
                 };
                 entries.push(DirEntry { name, kind });
             }
-            entries.stable_sort_by(|one, other| one.name.cmp(&other.name));
+            entries.sort_by(|one, other| one.name.cmp(&other.name));
             OpResult::Listing(entries)
         }
         FileOp::Open { file, path, .. } => {

@@ -19,7 +19,6 @@ use seedlog_core::{
         },
     },
     replication::PartitionState,
-    sorted::StableSort,
 };
 
 use super::{
@@ -398,7 +397,7 @@ impl Follower {
         {
             self.add(moment, format!("read by {line}, and none later"));
         }
-        self.lines.stable_sort_by_key(|(moment, _)| *moment);
+        self.lines.sort_by_key(|(moment, _)| *moment);
         let record = format!("offset {} of {}", self.offset, self.partition);
         let title = match self.lines.len() {
             0 => format!("the recording has nothing about {record}"),

@@ -19,7 +19,7 @@ use std::{
 use seedlog_core::{
     broker::{Broker, Call, Effect},
     ids::{TopicName, TopicPartition},
-    recording::{Digest, Item, ReadError, Reader},
+    recording::{Digest, Entry, ReadError, Reader},
     storage::RecordBuffer,
     time::Now,
 };
@@ -172,8 +172,8 @@ fn corrupt(what: &str) -> Failure {
 /// Returns whether the partition to follow existed.
 fn replay(args: &ReplayArgs, file: &Path) -> Result<bool, Failure> {
     let mut reader = Reader::new(File::open(file).map_err(ReadError::Io)?)?;
-    let (build, config, identity, start) = match (reader.next_item()?, reader.next_item()?) {
-        (Some(Item::Build(build)), Some(Item::Start(config, identity, start))) => {
+    let (build, config, identity, start) = match (reader.next_entry()?, reader.next_entry()?) {
+        (Some(Entry::Build(build)), Some(Entry::Start(config, identity, start))) => {
             (build, config, identity, start)
         }
         (_, None) => return Err(Failure::Empty),
@@ -194,7 +194,7 @@ fn replay(args: &ReplayArgs, file: &Path) -> Result<bool, Failure> {
     let broker = match panics::catch(|| Broker::new(*config, identity, start)) {
         Ok(broker) => broker,
         Err(location) => {
-            let recorded = reader.next_item()?;
+            let recorded = reader.next_entry()?;
             print(compare_panic(Moment::default(), &location, recorded)?)?;
             return Ok(false);
         }
@@ -239,17 +239,17 @@ fn replay(args: &ReplayArgs, file: &Path) -> Result<bool, Failure> {
 fn compare_panic(
     moment: Moment,
     location: &str,
-    recorded: Option<Item>,
+    recorded: Option<Entry>,
 ) -> Result<String, Failure> {
     let what = format!("input #{} panics at {location}", moment.input);
     let file = |location: &str| location.rsplitn(3, ':').last().map(str::to_owned);
     match recorded {
-        Some(Item::Panic(recorded)) if recorded == location => Ok(format!("reproduced: {what}")),
+        Some(Entry::Panic(recorded)) if recorded == location => Ok(format!("reproduced: {what}")),
         // Lines move between builds.
-        Some(Item::Panic(recorded)) if file(&recorded) == file(location) => {
+        Some(Entry::Panic(recorded)) if file(&recorded) == file(location) => {
             Ok(format!("reproduced: {what}, as the node did at {recorded}"))
         }
-        Some(Item::Panic(recorded)) => Err(Failure::Differs(format!(
+        Some(Entry::Panic(recorded)) => Err(Failure::Differs(format!(
             "{what}, and the node panicked at {recorded}"
         ))),
         _ => Err(Failure::Differs(format!(
@@ -285,10 +285,10 @@ impl Replay<'_> {
                     elapsed.as_secs_f64()
                 ))
             };
-            match reader.next_item()? {
-                Some(Item::Digest(digest)) if digest == self.digest.value() => {}
-                Some(Item::Digest(_)) => return Err(differs("is the first whose outputs differ")),
-                Some(Item::Panic(location)) => {
+            match reader.next_entry()? {
+                Some(Entry::Digest(digest)) if digest == self.digest.value() => {}
+                Some(Entry::Digest(_)) => return Err(differs("is the first whose outputs differ")),
+                Some(Entry::Panic(location)) => {
                     return Err(differs(&format!(
                         "does not panic, and the node panicked at {location}"
                     )));
@@ -300,9 +300,9 @@ impl Replay<'_> {
                 break "stopped by --until";
             }
 
-            let (now, call) = match reader.next_item()? {
-                Some(Item::Call(now, call)) => (now, call),
-                Some(Item::Panic(location)) => {
+            let (now, call) = match reader.next_entry()? {
+                Some(Entry::Call(now, call)) => (now, call),
+                Some(Entry::Panic(location)) => {
                     return Err(differs(&format!(
                         "is the last: the node then panicked outside the state machine, at {location}"
                     )));
@@ -321,7 +321,7 @@ impl Replay<'_> {
                 panics::catch(|| apply(&mut self.broker, now.unwrap_or_default(), call))
             {
                 self.has_panicked = true;
-                return compare_panic(self.moment, &location, reader.next_item()?);
+                return compare_panic(self.moment, &location, reader.next_entry()?);
             }
         };
         let (Moment { input, elapsed }, digest) = (self.moment, self.digest.value());

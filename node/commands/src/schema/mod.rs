@@ -8,7 +8,6 @@ use std::{
 };
 
 use clap::Subcommand;
-use seedlog_core::sorted::StableSort;
 use seedlog_schema::Schema;
 use seedlog_server::{
     client::schemas::{Definition, Reference, RegistryClient},
@@ -218,7 +217,7 @@ fn list(subject: Option<&str>, options: &Options) -> Result<(), CommandError> {
         );
     }
     let mut subjects = client.subjects()?;
-    subjects.stable_sort();
+    subjects.sort();
     let rows = subjects
         .iter()
         .map(|it| serde_json::json!({ "subject": it }));

@@ -8,8 +8,9 @@ use seedlog_core::{
 
 use super::{Names, report_error, setting, warn_without_effect};
 use crate::{
-    bootstrap::{Bootstrap, CommandError, Session, unexpected},
+    bootstrap::{Bootstrap, CommandError, unexpected},
     output::print,
+    session::Session,
 };
 
 /// Options of `seedlog topic alter`.
@@ -40,7 +41,7 @@ fn config_name(text: &str) -> Result<String, &'static str> {
 
 pub(super) async fn run(args: &AlterArgs) -> Result<bool, CommandError> {
     warn_without_effect(&args.configs);
-    let mut session = args.bootstrap.session()?;
+    let mut session = Session::new(&args.bootstrap)?;
     let mut succeeded = true;
     for topic in args.names.required()? {
         match alter(&mut session, args, &topic).await? {
@@ -76,7 +77,7 @@ async fn alter(
             validate_only,
         });
         for call in configs.into_iter().chain(partitions) {
-            let result = match session.call(call).await?.response {
+            let result = match session.call(call).await? {
                 AdminResult::Altered(results) => results.into_values().next(),
                 AdminResult::Grown(results) => results.into_values().next(),
                 _ => None,

@@ -28,6 +28,7 @@ use super::{
     json,
     listing::Listing,
     output::{cell, escaped, print, print_error},
+    session::Session,
 };
 
 /// Commands about topics.
@@ -264,7 +265,7 @@ async fn describe(args: &DescribeArgs) -> Result<bool, CommandError> {
     let call = AdminCall::DescribeTopics {
         topics: (!names.is_empty()).then_some(names),
     };
-    let mut session = args.bootstrap.session()?;
+    let mut session = Session::new(&args.bootstrap)?;
     let outcome = session.call(call).await?;
     let AdminResult::Cluster(cluster) = outcome.response else {
         return Err(unexpected());
@@ -277,7 +278,7 @@ async fn describe(args: &DescribeArgs) -> Result<bool, CommandError> {
         BTreeMap::new()
     } else {
         let call = AdminCall::DescribeConfigs { resources };
-        match session.call(call).await?.response {
+        match session.call(call).await? {
             AdminResult::Configs(configs) => configs,
             _ => return Err(unexpected()),
         }

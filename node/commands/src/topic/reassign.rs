@@ -15,9 +15,9 @@ use serde_json::Value;
 
 use crate::{
     bootstrap::{Bootstrap, CommandError, unexpected},
-    extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
     output::{print, print_error},
+    session::{Session, check, wire},
 };
 
 #[derive(Debug, clap::Args)]
@@ -46,7 +46,7 @@ pub(super) async fn run(args: &ReassignArgs) -> Result<bool, CommandError> {
         .bootstrap
         .partitions(&TopicName::new(&args.topic), &args.partitions)
         .await?;
-    let mut session = ExtendedSession::new(&args.bootstrap)?;
+    let mut session = Session::new(&args.bootstrap)?;
     let ongoing = ongoing(&mut session).await?;
     let moving = ongoing
         .iter()
@@ -116,12 +116,11 @@ async fn plan(
     partitions: &[TopicPartition],
     factor: usize,
 ) -> Result<BTreeMap<i32, Option<Vec<i32>>>, CommandError> {
-    let mut session = bootstrap.session()?;
-    let brokers = session.call(AdminCall::DescribeBrokers).await?.response;
+    let mut session = Session::new(bootstrap)?;
+    let brokers = session.call(AdminCall::DescribeBrokers).await?;
     let cluster = session
         .call(AdminCall::DescribeTopics { topics: None })
-        .await?
-        .response;
+        .await?;
     let (AdminResult::Brokers(Some(brokers)), AdminResult::Cluster(cluster)) = (brokers, cluster)
     else {
         return Err(unexpected());
@@ -201,9 +200,7 @@ fn resize(
     Some(replicas)
 }
 
-async fn ongoing(
-    session: &mut ExtendedSession<'_>,
-) -> Result<Vec<OngoingTopicReassignment>, CommandError> {
+async fn ongoing(session: &mut Session<'_>) -> Result<Vec<OngoingTopicReassignment>, CommandError> {
     let request = ListPartitionReassignmentsRequestData::default().with_topics(None);
     let response = session.request(None, &request, |it| {
         check(it.error_code, it.error_message.as_ref())
@@ -212,7 +209,7 @@ async fn ongoing(
 }
 
 pub(super) async fn list(listing: &Listing) -> Result<bool, CommandError> {
-    let topics = ongoing(&mut ExtendedSession::new(&listing.bootstrap)?).await?;
+    let topics = ongoing(&mut Session::new(&listing.bootstrap)?).await?;
     let rows = topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| -> [Value; 5] {
             let [all, adding, removing] =

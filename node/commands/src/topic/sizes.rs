@@ -11,8 +11,8 @@ use seedlog_core::{
 
 use crate::{
     bootstrap::{Bootstrap, CommandError},
-    extended_session::{ExtendedSession, check},
     output::print_error,
+    session::{Session, check},
 };
 
 /// The local size and the remote tier of each partition, as far as its leader reports them.
@@ -29,7 +29,7 @@ impl Sizes {
             .values()
             .flat_map(|topic| topic.partitions.values());
         let leaders: BTreeSet<NodeId> = partitions.filter_map(|it| it.leader).collect();
-        let (mut session, mut sizes) = (ExtendedSession::new(bootstrap)?, BTreeMap::new());
+        let (mut session, mut sizes) = (Session::new(bootstrap)?, BTreeMap::new());
         let request = DescribeLogDirsRequestData::default().with_topics(None);
         for leader in leaders {
             let response = session

@@ -5,9 +5,9 @@ mod model;
 use std::io::{self, IsTerminal as _};
 
 use seedlog_commands::{
-    extended_session::{check, wire},
     java,
     output::{print, print_error, print_fields},
+    session::{check, wire},
 };
 use seedlog_core::{
     AclFlaw,

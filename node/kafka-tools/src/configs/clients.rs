@@ -2,25 +2,22 @@
 
 use clap::ValueEnum as _;
 use seedlog_commands::{
-    extended_session::{check, wire},
     java::{decimal, joined},
     output::print,
+    session::{check, wire},
     user::{Mechanism, is_login_mechanism, upsertion},
 };
-use seedlog_core::{
-    protocol::{
-        ErrorCode, KafkaString,
-        messages::{
-            AlterClientQuotasRequestData, AlterUserScramCredentialsRequestData,
-            DescribeClientQuotasRequestData, DescribeUserScramCredentialsRequestData,
-            alter_client_quotas_request::{EntityData, EntryData, OpData},
-            alter_user_scram_credentials_request::ScramCredentialDeletion,
-            describe_client_quotas_request::ComponentData,
-            describe_client_quotas_response::EntryData as Quotas,
-            describe_user_scram_credentials_request::UserName,
-        },
+use seedlog_core::protocol::{
+    ErrorCode, KafkaString,
+    messages::{
+        AlterClientQuotasRequestData, AlterUserScramCredentialsRequestData,
+        DescribeClientQuotasRequestData, DescribeUserScramCredentialsRequestData,
+        alter_client_quotas_request::{EntityData, EntryData, OpData},
+        alter_user_scram_credentials_request::ScramCredentialDeletion,
+        describe_client_quotas_request::ComponentData,
+        describe_client_quotas_response::EntryData as Quotas,
+        describe_user_scram_credentials_request::UserName,
     },
-    sorted::StableSort,
 };
 
 use super::{Changes, Entity};
@@ -216,7 +213,7 @@ fn alter_credentials(
             .with_mechanism(code);
         requests.push((code, request().with_deletions(vec![deletion])));
     }
-    requests.stable_sort_by_key(|(code, _)| is_login_mechanism(admin.bootstrap(), *code));
+    requests.sort_by_key(|(code, _)| is_login_mechanism(admin.bootstrap(), *code));
     for (_, request) in requests {
         admin.request(None, &request, |response| {
             let mut results = response.results.iter();

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_commands::{
     bootstrap::unexpected,
-    extended_session::{check, wire},
     java::{joined, or_null},
     output::{print, print_error},
+    session::{check, wire},
 };
 use seedlog_core::{
     client::ApiError,
@@ -16,7 +16,6 @@ use seedlog_core::{
         DescribeConfigsResourceResult, IncrementalAlterConfigsRequestData,
         ListConfigResourcesRequestData,
     },
-    sorted::StableSort,
 };
 
 use super::{Changes, Entity};
@@ -111,7 +110,7 @@ pub(crate) fn fetch(
         {
             result
                 .configs
-                .stable_sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
+                .sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
             let configs =
                 check(result.error_code, result.error_message.as_ref()).map(|()| result.configs);
             all.insert(result.resource_name.to_string(), configs);

@@ -3,12 +3,12 @@
 use std::{collections::BTreeSet, process::ExitCode};
 
 use seedlog_commands::{
-    extended_session::{check, wire},
     java,
     output::print,
+    session::{check, wire},
 };
 use seedlog_core::{
-    client::{AdminRequest, ApiError},
+    client::{AdminCall, ApiError},
     ids::TopicPartition,
     protocol::{
         ErrorCode,
@@ -35,7 +35,7 @@ pub(super) fn groups(mut flags: Flags) -> Result<(), ToolError> {
     let mut admin = Admin::new(&target)?;
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
     for id in groups.ids(&mut admin)? {
-        match admin.group_call(AdminRequest::DeleteGroup { group: id.clone() }) {
+        match admin.group_call(AdminCall::DeleteGroup { group: id.clone() }) {
             Ok(_) => deleted.push(format!("'{id}'")),
             Err(error) if error.rejection().is_some() => failed.push((id, error)),
             Err(error) => return Err(error),

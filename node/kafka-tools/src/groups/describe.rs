@@ -6,9 +6,9 @@ use std::{
 };
 
 use seedlog_commands::{
-    extended_session::{check, wire},
     java::joined,
     output::{print, print_note},
+    session::{check, wire},
 };
 use seedlog_core::{
     client::{GroupDescription, MemberDescription, OffsetSpec},
@@ -18,7 +18,6 @@ use seedlog_core::{
         consumer_group_describe_response::DescribedGroup,
         offset_fetch_request::OffsetFetchRequestGroup,
     },
-    sorted::StableSort,
 };
 
 use super::{
@@ -143,7 +142,7 @@ fn print_group_offsets(
     is_verbose: bool,
 ) -> Result<(), ToolError> {
     let mut members = Vec::from_iter(&group.members);
-    members.stable_sort_by_key(|it| Reverse(it.partitions.len()));
+    members.sort_by_key(|it| Reverse(it.partitions.len()));
     let assigned = members
         .iter()
         .flat_map(|member| member.partitions.iter().map(|it| (it, Some(*member))));

@@ -15,7 +15,7 @@ use std::{
 use regex_lite::Regex;
 use seedlog_commands::{bootstrap::unexpected, java, java::joined, output::print};
 use seedlog_core::{
-    client::{AdminRequest, AdminResponse, GroupDescription, GroupListing},
+    client::{AdminCall, AdminResult, GroupDescription, GroupListing},
     ids::TopicPartition,
     protocol::ErrorCode,
 };
@@ -162,16 +162,16 @@ fn consumer_groups(admin: &mut Admin<'_>) -> Result<BTreeMap<String, GroupListin
 
 fn description(admin: &mut Admin<'_>, group: &str) -> Result<GroupDescription, ToolError> {
     let group = group.to_owned();
-    match admin.group_call(AdminRequest::DescribeGroup { group })? {
-        AdminResponse::Group(description) => Ok(description),
+    match admin.group_call(AdminCall::DescribeGroup { group })? {
+        AdminResult::Group(description) => Ok(description),
         _ => Err(unexpected().into()),
     }
 }
 
 fn committed(admin: &mut Admin<'_>, group: &str) -> Result<ByPartition<i64>, ToolError> {
     let group = group.to_owned();
-    match admin.group_call(AdminRequest::FetchOffsets { group })? {
-        AdminResponse::Offsets(offsets) => Ok(offsets),
+    match admin.group_call(AdminCall::FetchOffsets { group })? {
+        AdminResult::CommittedOffsets(offsets) => Ok(offsets),
         _ => Err(unexpected().into()),
     }
 }

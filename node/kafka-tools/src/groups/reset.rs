@@ -13,7 +13,7 @@ use seedlog_commands::{
     times,
 };
 use seedlog_core::{
-    client::{AdminRequest, AdminResponse, ApiError, OffsetSpec},
+    client::{AdminCall, AdminResult, ApiError, OffsetSpec},
     ids::TopicPartition,
     time::Timestamp,
 };
@@ -106,8 +106,8 @@ fn obstacle(
 
 fn commit(admin: &mut Admin<'_>, id: &str, offsets: &ByPartition<i64>) -> Result<(), ToolError> {
     let (group, offsets) = (id.to_owned(), offsets.clone());
-    let AdminResponse::Committed(results) =
-        admin.group_call(AdminRequest::CommitOffsets { group, offsets })?
+    let AdminResult::Committed(results) =
+        admin.group_call(AdminCall::CommitOffsets { group, offsets })?
     else {
         return Err(unexpected().into());
     };

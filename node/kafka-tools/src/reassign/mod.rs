@@ -8,10 +8,10 @@ mod throttles;
 use std::{collections::BTreeSet, process::ExitCode};
 
 use seedlog_commands::{
-    extended_session::{check, wire},
     java,
     java::joined,
     output::{print, write_text},
+    session::{check, wire},
 };
 use seedlog_core::protocol::messages::{
     AlterPartitionReassignmentsRequestData,

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_commands::{
-    extended_session::{check, wire},
     java::{joined, or_null},
     output::print_fields,
+    session::{check, wire},
 };
 use seedlog_core::{
     ids::{TopicPartition, Uuid},

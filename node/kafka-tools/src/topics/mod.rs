@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use seedlog_commands::{
     bootstrap::unexpected,
-    extended_session::{check, wire},
     java,
     output::print,
+    session::{check, wire},
     topic::{setting, warn_without_effect},
 };
 use seedlog_core::{

@@ -35,10 +35,6 @@ use crate::{
     tls::{Connector, is_rejection, rejection},
 };
 
-// Released names.
-#[doc(hidden)]
-pub use self::DriverEvent as Happening;
-
 /// An event from [`Driver::next`].
 #[derive(Debug)]
 pub enum DriverEvent<E> {

@@ -4,6 +4,7 @@
 //! anew. When its SASL session expires, the source closes it and the link opens another.
 
 use std::{
+    collections::BTreeSet,
     io,
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
@@ -15,7 +16,6 @@ use seedlog_core::{
     config::{OverrideMap, broker_keys},
     ids::ConnectionId,
     security::{Authenticated, UNAUTHENTICATED_FRAME_BYTES_MAX, jaas_options},
-    sorted::SortedSet,
     time::{Instant, Now},
 };
 use seedlog_net::settings_file::read_client_properties;
@@ -31,7 +31,7 @@ const SERVERS: &str = "bootstrap.servers";
 pub(crate) struct LinkFiles {
     directory: Option<PathBuf>,
     /// The links and properties that a warning has named.
-    ignored: Arc<Mutex<SortedSet<(String, String)>>>,
+    ignored: Arc<Mutex<BTreeSet<(String, String)>>>,
 }
 
 impl LinkFiles {

@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeMap, env, path::Path};
 
-use seedlog_core::{
-    config::{OverrideMap, broker_keys, parse_properties},
-    sorted::CollectMap,
-};
+use seedlog_core::config::{OverrideMap, broker_keys, parse_properties};
 use seedlog_net::text_file::bare;
 
 use super::{
@@ -56,9 +53,7 @@ pub(super) fn variables() -> BTreeMap<String, String> {
             value.to_string_lossy().into_owned(),
         )
     });
-    let mut variables: BTreeMap<_, _> = all
-        .filter(|(name, _)| name.starts_with(PREFIX))
-        .collect_map();
+    let mut variables: BTreeMap<_, _> = all.filter(|(name, _)| name.starts_with(PREFIX)).collect();
     // Kubernetes injects variables for each Service, such as KAFKA_SSL_PORT for one named kafka-ssl.
     let services = variables
         .keys()
@@ -224,7 +219,7 @@ fn rename_bitnami_settings(
     }
     let prefixed: OverrideMap = settings
         .extract_if(.., |name, _| name.starts_with("cfg."))
-        .collect_map();
+        .collect();
     for (name, value) in prefixed {
         let name = name["cfg.".len()..]
             .replace("sasl.ssl", "sasl_ssl")

@@ -18,7 +18,6 @@ use seedlog_core::{
         files::{BOOTSTRAP_PROPERTIES as FILE, META_PROPERTIES, MetaProperties},
     },
     security::without_passwords,
-    sorted::CollectMap,
 };
 
 use super::{
@@ -192,7 +191,7 @@ impl Format {
         let text =
             read_text(&path).map_err(|it| format!("cannot read {}: {it}", path.display()))?;
         let properties = parse_properties(&text).into_iter();
-        let mut settings: OverrideMap = properties.map(|it| (it.name, it.value)).collect_map();
+        let mut settings: OverrideMap = properties.map(|it| (it.name, it.value)).collect();
         if settings.remove("version").as_deref() != Some(VERSION) {
             return Err(format!(
                 "{} does not have version {VERSION}; remove it, and repeat the format step",

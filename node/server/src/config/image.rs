@@ -11,7 +11,6 @@ use std::{
 use seedlog_core::{
     config::{OverrideMap, broker_keys},
     import::DATA_DIR,
-    sorted::StableSort,
 };
 
 use super::{Problems, file::read_properties, misspelt};
@@ -331,7 +330,7 @@ fn holds_data(dir: &Path) -> bool {
 
 fn distinct(paths: impl Iterator<Item = PathBuf>) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = paths.collect();
-    paths.stable_sort();
+    paths.sort();
     paths.dedup();
     paths
 }

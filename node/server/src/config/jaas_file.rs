@@ -2,12 +2,11 @@
 //!
 //! No error quotes the file, since it holds passwords.
 
-use std::{env, iter, path::Path, str::Chars};
+use std::{collections::BTreeMap, env, iter, path::Path, str::Chars};
 
 use seedlog_core::{
     config::{OverrideMap, broker_keys},
     security::{SecurityProtocol, jaas_options, listener_setting},
-    sorted::{CollectMap, SortedMap},
 };
 use seedlog_net::settings_file::{CURLY_QUOTES, is_curly_quote, is_invisible};
 
@@ -31,7 +30,7 @@ const MODULES: [(&str, &str); 4] = [
 /// The sections of a JAAS file by name, each with the text of its entries.
 #[derive(Default)]
 struct JaasFile {
-    sections: SortedMap<String, Vec<String>>,
+    sections: BTreeMap<String, Vec<String>>,
     /// The `-D` options, which `${name}` in a value stands for.
     properties: OverrideMap,
 }
@@ -106,7 +105,7 @@ fn java_properties() -> OverrideMap {
     let pairs = words.filter_map(|it| unquoted(it).strip_prefix("-D")?.split_once('='));
     pairs
         .map(|(name, value)| (name.to_owned(), unquoted(value).to_owned()))
-        .collect_map()
+        .collect()
 }
 
 fn setting_name(listener: &str, mechanism: &str) -> String {
@@ -200,8 +199,8 @@ fn quoted(text: &str) -> String {
 }
 
 /// Splits `NAME { ENTRY; ENTRY; };`, and drops the comments.
-fn sections(text: &str) -> Result<SortedMap<String, Vec<String>>, String> {
-    let mut sections = SortedMap::new();
+fn sections(text: &str) -> Result<BTreeMap<String, Vec<String>>, String> {
+    let mut sections = BTreeMap::new();
     let (mut chars, mut pending, mut open) =
         (text.chars(), String::new(), None::<(String, Vec<String>)>);
     let fail = |rest: &Chars<'_>, problem: &str| {

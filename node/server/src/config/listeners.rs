@@ -10,7 +10,6 @@ use rustix::net::sockopt;
 use seedlog_core::{
     config::{OverrideMap, StaticConfig, broker_keys},
     protocol,
-    sorted::CollectMap,
 };
 
 use super::{
@@ -353,7 +352,7 @@ fn check_protocols(
                     let name = name.trim().to_ascii_uppercase();
                     (name, protocol.trim().to_ascii_uppercase())
                 })
-                .collect_map()
+                .collect()
         });
     let elsewhere = controller.iter().filter(|name| !is_named(bound, name));
     let names = bound.iter().map(|endpoint| &endpoint.name);

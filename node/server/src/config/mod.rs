@@ -100,10 +100,6 @@ pub struct NodeConfig {
     properties: BTreeMap<String, String>,
 }
 
-// Part of the released API. The private fields that lack these traits are only handed on to a node.
-impl std::panic::UnwindSafe for NodeConfig {}
-impl std::panic::RefUnwindSafe for NodeConfig {}
-
 /// Why a node cannot start with its settings. Lists every problem with its fix.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -3,10 +3,7 @@
 use std::{env, path::Path};
 
 use regex_lite::{Captures, Regex};
-use seedlog_core::{
-    config::{OverrideMap, broker_key, broker_keys, parse_properties},
-    sorted::CollectMap,
-};
+use seedlog_core::config::{OverrideMap, broker_key, broker_keys, parse_properties};
 use seedlog_net::text_file::bare;
 
 use super::{Problems, items, read_text};
@@ -32,7 +29,7 @@ pub fn resolve_client_placeholders(properties: &mut OverrideMap) -> Result<(), S
     let relevant = properties.iter().filter(|(name, _)| is_relevant(name));
     let mut relevant: OverrideMap = relevant
         .map(|(name, value)| (name.clone(), value.clone()))
-        .collect_map();
+        .collect();
     resolve_all_placeholders(&mut relevant)?;
     properties.retain(|name, _| !is_relevant(name));
     properties.extend(relevant);
@@ -69,7 +66,7 @@ pub(super) fn resolve(
                 settings.remove(&format!("config.providers.{alias}.class"))?,
             ))
         })
-        .collect_map();
+        .collect();
     for (name, value) in settings
         .iter_mut()
         .filter(|(_, value)| value.contains("${"))

@@ -1,6 +1,12 @@
 //! Stands between a broker and its sockets, and drops or holds frames as the faults demand.
 
-use std::{collections::VecDeque, mem::take, sync::Arc, thread, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    mem::take,
+    sync::Arc,
+    thread,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use seedlog_core::{
@@ -8,7 +14,6 @@ use seedlog_core::{
     config::OverrideMap,
     ids::ConnectionId,
     protocol::Listener,
-    sorted::{SortedMap, SortedSet},
     storage::Frame,
     time::{Instant, Now},
 };
@@ -20,7 +25,7 @@ use super::{
     rejection::Rejection,
     topics,
 };
-use crate::{machine::Core, recording::RecordedBroker};
+use crate::{machine::Machine, recording::RecordedBroker};
 
 /// How often a thread checks whether a fault that holds it up has ended.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(POLL_MS);
@@ -33,9 +38,9 @@ pub(super) struct Injector {
     broker: RecordedBroker,
     registry: Registry,
     observer: Option<Arc<dyn Observer>>,
-    connections: SortedMap<ConnectionId, Connection>,
+    connections: BTreeMap<ConnectionId, Connection>,
     /// The connections that hold frames.
-    holding: SortedSet<ConnectionId>,
+    holding: BTreeSet<ConnectionId>,
     /// These go to the driver before the broker's next effect.
     effects: VecDeque<Effect>,
     now: Now,
@@ -80,8 +85,8 @@ impl Injector {
             broker,
             registry,
             observer,
-            connections: SortedMap::new(),
-            holding: SortedSet::new(),
+            connections: BTreeMap::new(),
+            holding: BTreeSet::new(),
             effects: VecDeque::new(),
             now,
             next_poll: now.instant,
@@ -375,7 +380,7 @@ impl Injector {
     }
 }
 
-impl Core for Injector {
+impl Machine for Injector {
     fn call(&mut self, now: Now, call: Call) {
         self.now = now;
         if !self.is_alive() {

@@ -1,6 +1,7 @@
 //! The faults of one cluster, and the switches of its brokers. Every thread of the cluster shares them.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Instant,
 };
@@ -11,7 +12,6 @@ use tokio::sync::{
 };
 
 use super::{Action, Fault, FaultId, InvalidFault};
-use seedlog_core::sorted::SortedMap;
 
 /// A further fault replaces the oldest that has ended.
 const FAULTS_MAX: usize = 1024;
@@ -24,8 +24,8 @@ pub struct Registry(Arc<Mutex<State>>);
 struct State {
     brokers: usize,
     next_id: u64,
-    faults: SortedMap<FaultId, Entry>,
-    nodes: SortedMap<i32, Node>,
+    faults: BTreeMap<FaultId, Entry>,
+    nodes: BTreeMap<i32, Node>,
 }
 
 #[derive(Debug)]
@@ -169,8 +169,8 @@ impl Registry {
         let state = State {
             brokers,
             next_id: 1,
-            faults: SortedMap::new(),
-            nodes: SortedMap::new(),
+            faults: BTreeMap::new(),
+            nodes: BTreeMap::new(),
         };
         Self(Arc::new(Mutex::new(state)))
     }

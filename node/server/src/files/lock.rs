@@ -1,6 +1,7 @@
 //! Locks a log directory against other processes and nodes.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     io,
     os::unix::fs::MetadataExt,
@@ -14,7 +15,6 @@ use rustix::{
 };
 
 use super::workers::locked;
-use seedlog_core::sorted::SortedSet;
 
 /// The same name as Kafka's, so that the two exclude each other.
 pub(crate) const LOCK_FILE: &str = ".lock";
@@ -38,7 +38,7 @@ impl Drop for DirLock {
 }
 
 /// Canonical paths of the log directories in use by this process.
-static CLAIMED: Mutex<SortedSet<PathBuf>> = Mutex::new(SortedSet::new());
+static CLAIMED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 /// Excludes the other nodes of this process, which an fcntl lock does not. An flock would, but on NFS the two conflict.
 #[derive(Debug)]

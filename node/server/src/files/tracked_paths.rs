@@ -4,13 +4,14 @@
 //! path all hold its lock.
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io,
     path::PathBuf,
     sync::{Arc, Mutex},
 };
 
-use seedlog_core::{sorted::SortedMap, storage::FilePath};
+use seedlog_core::storage::FilePath;
 
 use super::{descriptors::retry_on_shortage, workers::locked};
 
@@ -36,7 +37,7 @@ impl TrackedPath {
 
 #[derive(Debug, Default)]
 pub(super) struct TrackedPaths {
-    by_path: SortedMap<FilePath, Arc<TrackedPath>>,
+    by_path: BTreeMap<FilePath, Arc<TrackedPath>>,
     /// At this size, unreferenced entries are pruned.
     prune_at: usize,
 }
@@ -114,7 +115,7 @@ impl TrackedPaths {
 }
 
 pub(super) fn at_or_below<'m, T>(
-    map: &'m SortedMap<FilePath, T>,
+    map: &'m BTreeMap<FilePath, T>,
     path: &FilePath,
 ) -> impl Iterator<Item = (&'m FilePath, &'m T)> {
     // The trailing slash excludes siblings with the same prefix.

@@ -4,7 +4,7 @@
 //! operations wait until then, so a power loss leaves either the old file or a copy, and no completed write is in the wrong one.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     fs::File,
     io::{self, Seek as _},
     os::unix::fs::MetadataExt as _,
@@ -16,9 +16,8 @@ use rustix::{
     fs::{AtFlags, CWD, renameat, unlinkat},
     io::Errno,
 };
-use seedlog_core::{
-    sorted::SortedMap,
-    storage::{Completion, FaultKind, FileId, FileOp, LinkCounts, Owner, StorageFault, StorageOp},
+use seedlog_core::storage::{
+    Completion, FaultKind, FileId, FileOp, LinkCounts, Owner, StorageFault, StorageOp,
 };
 
 use super::{Done, Files, OpenFile, Space, fault, private, workers::Job, written};
@@ -30,7 +29,7 @@ const RUNNING_MAX: usize = 2;
 #[derive(Debug, Default)]
 pub(super) struct Unsharing {
     /// The ids that wait for one copy, by the first of them.
-    waiters: SortedMap<FileId, Vec<FileId>>,
+    waiters: BTreeMap<FileId, Vec<FileId>>,
     /// With whether the copy must stay out of the disk's reserve, as the write that caused it must.
     queue: VecDeque<(FileId, bool)>,
     /// With the temporary path of each copy.

@@ -1,10 +1,12 @@
 //! Limits the log lines of events that come in bursts, such as one per partition of a failed broker.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use seedlog_core::{
     event::{Event, MetadataChange},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -82,7 +84,7 @@ pub(super) fn kind(event: &Event) -> Option<Kind> {
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
     /// The end of each kind's window, and its events so far.
-    windows: SortedMap<Kind, (Instant, u64)>,
+    windows: BTreeMap<Kind, (Instant, u64)>,
 }
 
 impl EventLog {

@@ -4,14 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use seedlog_core::{
     broker::Status,
-    client::{
-        Address, Admin, AdminCall, AdminRequest, AdminResponse, AdminResult, ClientConfig,
-        ClientMachine, ExtendedAdmin, OffsetSpec,
-    },
+    client::{Address, Admin, AdminCall, AdminResult, ClientConfig, ClientMachine, OffsetSpec},
     controller::image::NO_LEADER,
     ids::{NodeId, Offset, TopicPartition},
     replication::PartitionState,
-    sorted::{CollectMap, SortedMap},
 };
 
 use crate::client::{ClientSecurity, Driver, DriverEvent};
@@ -41,7 +37,7 @@ impl Group {
 /// Groups, and the high watermarks of their partitions as far as they are known.
 #[derive(Debug)]
 pub(super) struct Lags {
-    pub(super) groups: SortedMap<Arc<str>, Group>,
+    pub(super) groups: BTreeMap<Arc<str>, Group>,
     /// Whether these are all groups of the cluster.
     pub(super) is_complete: bool,
     high_watermarks: BTreeMap<TopicPartition, Offset>,
@@ -73,7 +69,7 @@ impl Lags {
                     .all(|broker| broker.id == status.node_id),
             high_watermarks: replicas
                 .map(|replica| (replica.name.clone(), replica.high_watermark))
-                .collect_map(),
+                .collect(),
         }
     }
 
@@ -92,24 +88,24 @@ impl Lags {
             return;
         };
         let mut driver = Driver::with_security(
-            ExtendedAdmin::new(config, TIMEOUT_MS),
+            Admin::new(config, TIMEOUT_MS),
             ClientConfig::CONTROL_BYTES_MAX,
             security,
         );
         let (admin, now) = driver.machine_now();
-        admin.call(now, AdminRequest::ListGroups);
-        let Ok(AdminResponse::Groups(mut listed)) = next(&mut driver).await.result else {
+        admin.call(now, AdminCall::ListGroups);
+        let Ok(AdminResult::Groups(mut listed)) = next(&mut driver).await.result else {
             return;
         };
         listed.retain(|id, _| !self.groups.contains_key(id.as_str()));
         self.is_complete = listed.len() <= REMOTE_GROUPS_MAX;
-        let mut calls = SortedMap::new();
+        let mut calls = BTreeMap::new();
         for (id, listing) in listed.into_iter().take(REMOTE_GROUPS_MAX) {
             let (admin, now) = driver.machine_now();
             let group = id.clone();
             let request = match listing.group_type.as_str() {
-                "share" => AdminRequest::FetchShareOffsets { group },
-                _ => AdminRequest::FetchOffsets { group },
+                "share" => AdminCall::FetchShareOffsets { group },
+                _ => AdminCall::FetchOffsets { group },
             };
             let call = admin.call(now, request);
             calls.insert(call, (id, listing.state));
@@ -120,15 +116,15 @@ impl Lags {
                 .remove(&completion.id)
                 .expect("one completion per call");
             let group = match completion.result {
-                Ok(AdminResponse::Offsets(offsets)) => {
+                Ok(AdminResult::CommittedOffsets(offsets)) => {
                     Group::new(state, offsets.into_iter().collect())
                 }
-                Ok(AdminResponse::ShareOffsets(offsets)) => Group {
+                Ok(AdminResult::ShareOffsets(offsets)) => Group {
                     state: format!("{state} (share)"),
                     share_lags: offsets
                         .iter()
                         .filter_map(|(partition, it)| Some((partition.clone(), it.lag?)))
-                        .collect_map(),
+                        .collect(),
                     offsets: offsets
                         .into_iter()
                         .map(|(partition, it)| (partition, it.start_offset))
@@ -149,8 +145,7 @@ impl Lags {
         status: &Status,
         security: &ClientSecurity,
     ) {
-        let mut by_leader: SortedMap<NodeId, BTreeMap<TopicPartition, OffsetSpec>> =
-            SortedMap::new();
+        let mut by_leader: BTreeMap<NodeId, BTreeMap<TopicPartition, OffsetSpec>> = BTreeMap::new();
         let committed = self
             .groups
             .values()

@@ -1,13 +1,16 @@
 //! The counters and histograms that the event loop and the disk threads update.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use prometheus_client::metrics::{counter::Counter, histogram::Histogram};
 use seedlog_core::{
     broker::Call,
     ids::ConnectionId,
     protocol::ApiKey,
-    sorted::SortedMap,
     storage::{Frame, Part},
     time::Instant,
 };
@@ -68,7 +71,7 @@ struct Pending {
 #[derive(Debug)]
 pub(crate) struct Recorder {
     meters: Arc<Meters>,
-    pending: SortedMap<ConnectionId, VecDeque<Pending>>,
+    pending: BTreeMap<ConnectionId, VecDeque<Pending>>,
     /// The longest turns of the current and the previous window.
     longest_turns: [Duration; 2],
     window_end: Instant,
@@ -78,7 +81,7 @@ impl Recorder {
     pub(super) const fn new(meters: Arc<Meters>) -> Self {
         Self {
             meters,
-            pending: SortedMap::new(),
+            pending: BTreeMap::new(),
             longest_turns: [Duration::ZERO; 2],
             window_end: Instant::ORIGIN,
         }

@@ -12,7 +12,9 @@ mod meters;
 mod page;
 mod stop_check;
 
-use std::{io, net::TcpListener, sync::Arc, thread::JoinHandle, time::Duration};
+use std::{
+    collections::BTreeMap, io, net::TcpListener, sync::Arc, thread::JoinHandle, time::Duration,
+};
 
 use seedlog_core::{
     broker::{LimitUsage, Status},
@@ -20,7 +22,6 @@ use seedlog_core::{
     ids::ConnectionId,
     protocol::{health::Condition, private::linking::LinkStatus},
     remote::StoreStatus,
-    sorted::SortedMap,
     time::Instant,
 };
 use tokio::sync::{mpsc, oneshot};
@@ -43,7 +44,7 @@ use crate::{
 pub(crate) struct Monitor {
     log: Option<EventLog>,
     /// When the next warning about each resource is due.
-    next_warnings: SortedMap<&'static str, Instant>,
+    next_warnings: BTreeMap<&'static str, Instant>,
     pub(crate) recorder: Option<Recorder>,
     pub(crate) queries: Option<mpsc::Receiver<Query>>,
     pub(crate) logins: Option<mpsc::Receiver<Message>>,

@@ -15,7 +15,6 @@ use seedlog_core::{
         private::linking::{LinkStatus, MirrorState},
     },
     remote::StoreStatus,
-    sorted::StableSort,
 };
 
 use super::{
@@ -217,7 +216,7 @@ impl Page {
                 rows.push((lags.sum(), id, group, offsets));
             }
         }
-        rows.stable_sort_by_key(|(lag, ..)| -lag.unwrap_or(i128::MAX));
+        rows.sort_by_key(|(lag, ..)| -lag.unwrap_or(i128::MAX));
         let rows = rows.into_iter().map(|(lag, id, group, offsets)| {
             let (class, topic, lag) = match (offsets.first(), lag) {
                 (None, _) => ("", "", String::new()),
@@ -253,8 +252,7 @@ impl Page {
         if tiered.is_empty() {
             return Ok(());
         }
-        tiered
-            .stable_sort_by_key(|&(replica, remote)| (Reverse(remote.lag_records), &replica.name));
+        tiered.sort_by_key(|&(replica, remote)| (Reverse(remote.lag_records), &replica.name));
         let rows = tiered.iter().map(|(replica, remote)| {
             let cells = [
                 replica.name.to_string(),
@@ -287,7 +285,7 @@ impl Page {
                 .iter()
                 .flat_map(|link| link.partitions.iter().map(move |it| (link, it))),
         );
-        all.stable_sort_by_key(|(_, it)| {
+        all.sort_by_key(|(_, it)| {
             (
                 it.state != MirrorState::Failed,
                 Reverse(it.lag().unwrap_or(i64::MAX)),
@@ -340,7 +338,7 @@ impl Page {
         let mut partitions: Vec<_> = health::partitions(&self.status)
             .filter(|partition| partition.health != Health::Healthy || !is_internal(partition))
             .collect();
-        partitions.stable_sort_by_key(|partition| (partition.health, is_internal(partition)));
+        partitions.sort_by_key(|partition| (partition.health, is_internal(partition)));
         let rows = partitions.iter().map(|partition| {
             let (class, state) = match partition.health {
                 Health::Offline => ("bad", "offline"),

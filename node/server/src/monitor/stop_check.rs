@@ -4,9 +4,7 @@
 
 use std::{fmt, time::Duration};
 
-use seedlog_core::{
-    broker::Status, controller::image::PartitionImage, ids::NodeId, sorted::StableSort,
-};
+use seedlog_core::{broker::Status, controller::image::PartitionImage, ids::NodeId};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::access::View;
@@ -115,7 +113,7 @@ impl<'a> StopCheck<'a> {
         ids.retain(|id| {
             *id != self.status.node_id && !(current.contains(id) && self.staying.contains(id))
         });
-        ids.stable_sort();
+        ids.sort();
         Ids(ids)
     }
 }

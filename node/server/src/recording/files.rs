@@ -12,7 +12,6 @@ use seedlog_core::{
     broker::BrokerConfig,
     config::{StaticConfig, broker_keys},
     ids::NodeId,
-    sorted::StableSort,
     time::Timestamp,
 };
 
@@ -92,7 +91,7 @@ impl Settings {
                 ));
             }
         }
-        earlier.stable_sort();
+        earlier.sort();
         let mut total = self.file_bytes_max;
         for (_, path, len) in earlier.iter().rev() {
             total = total.saturating_add(*len);

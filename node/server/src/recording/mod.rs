@@ -3,17 +3,16 @@
 mod files;
 #[doc(hidden)]
 pub mod panics;
-mod released;
 mod writer;
 
-use std::{collections::VecDeque, fmt, sync::Arc};
+use std::{collections::VecDeque, sync::Arc};
 
 use seedlog_core::{
-    broker::{BoxedBroker, Broker, BrokerConfig, Call, Effect, Identity},
+    broker::{Broker, BrokerConfig, Call, Effect, Identity},
     config::OverrideMap,
     ids::ConnectionId,
     protocol::Listener,
-    recording::{Digest, Item, encode_call},
+    recording::{Digest, Entry, encode_call},
     storage::RecordBuffer,
     time::{Instant, Now},
 };
@@ -21,27 +20,18 @@ use seedlog_core::{
 #[doc(hidden)]
 pub use self::files::BUILD_ID;
 use self::{files::Settings, writer::Recorder};
-use crate::{machine::Core, oidc::KeySet};
+use crate::{machine::Machine, oidc::KeySet};
 
 /// A broker that records its inputs if `seedlog.record.dir` is set. Pass [`Self::new`] to [`run`](crate::run).
-///
-/// A change through [`Machine::as_broker`](crate::Machine::as_broker) is not recorded.
+#[derive(Debug)]
 pub struct RecordedBroker {
-    broker: BoxedBroker,
+    broker: Broker,
     recorder: Option<Recorder>,
     digest: Digest,
     /// Effects that the digest covers and the driver has not taken.
     effects: VecDeque<Effect>,
     /// The digest needs the bytes of the journal's records, so they are assembled here while a recording runs.
     record_buffer: RecordBuffer,
-}
-
-impl fmt::Debug for RecordedBroker {
-    // Only its callers compile the `Debug` code of the whole broker.
-    #[inline]
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Broker::fmt(&self.broker, f)
-    }
 }
 
 impl RecordedBroker {
@@ -51,44 +41,36 @@ impl RecordedBroker {
         let mut recorder = Settings::of(&config)
             .and_then(|settings| Recorder::start(&settings, config.node_id, now.wall));
         recorder.take_if(|it| {
-            !it.append(|buffer| Item::Start(Box::new(config.clone()), identity, now).encode(buffer))
+            !it.append(|buffer| {
+                Entry::Start(Box::new(config.clone()), identity, now).encode(buffer)
+            })
         });
 
         let mut machine = Self {
-            broker: BoxedBroker::new(Broker::new(config, identity, now)),
+            broker: Broker::new(config, identity, now),
             recorder,
             digest: Digest::default(),
             effects: VecDeque::new(),
             record_buffer: RecordBuffer::default(),
         };
-        machine.record_effects(Broker::poll_effect);
+        machine.record_effects();
         machine
     }
 
-    /// Every change of a recorded broker goes through here. `poll` takes the effects that the digest must cover.
-    fn record(&mut self, now: Now, call: Call, poll: fn(&mut Broker) -> Option<Effect>) {
-        // The call is written first, so that the recording includes one that panics.
-        self.recorder
-            .take_if(|recorder| !recorder.append(|buffer| encode_call(now, &call, buffer)));
-        apply(&mut self.broker, now, call);
-        self.record_effects(poll);
-    }
-
-    fn record_effects(&mut self, poll: fn(&mut Broker) -> Option<Effect>) {
+    fn record_effects(&mut self) {
         self.recorder.take_if(|recorder| {
-            while let Some(effect) = poll(&mut self.broker) {
+            while let Some(effect) = self.broker.poll_effect() {
                 let effect = effect.assemble(&mut self.record_buffer);
                 self.digest.add_effect(&effect);
                 self.effects.push_back(effect);
             }
-            !recorder.append(|buffer| Item::Digest(self.digest.value()).encode(buffer))
+            !recorder.append(|buffer| Entry::Digest(self.digest.value()).encode(buffer))
         });
     }
 }
 
 /// Makes a call, for both a running node and a replay.
 #[doc(hidden)]
-#[inline]
 pub fn apply(broker: &mut Broker, now: Now, mut call: Call) {
     // A recording keeps an issuer's keys as text, and the core cannot parse that.
     if let Call::TokenKeys {
@@ -101,12 +83,13 @@ pub fn apply(broker: &mut Broker, now: Now, mut call: Call) {
     broker.call(now, call);
 }
 
-impl Core for RecordedBroker {
+impl Machine for RecordedBroker {
     fn call(&mut self, now: Now, call: Call) {
-        match self.recorder {
-            Some(_) => self.record(now, call, Broker::poll_effect),
-            None => apply(&mut self.broker, now, call),
-        }
+        // The call is written first, so that the recording includes one that panics.
+        self.recorder
+            .take_if(|recorder| !recorder.append(|buffer| encode_call(now, &call, buffer)));
+        apply(&mut self.broker, now, call);
+        self.record_effects();
     }
 
     fn poll_effect(&mut self) -> Option<Effect> {

@@ -7,7 +7,7 @@ use std::{
     thread::{self, ThreadId},
 };
 
-use seedlog_core::recording::Item;
+use seedlog_core::recording::Entry;
 
 use super::writer::Queue;
 
@@ -47,7 +47,7 @@ fn install_hook() {
                 .filter_map(|(owner, queue)| Some((owner, queue.upgrade()?)))
             {
                 if *owner == thread::current().id() {
-                    queue.append(|buffer| Item::Panic(location.clone()).encode(buffer));
+                    queue.append(|buffer| Entry::Panic(location.clone()).encode(buffer));
                 }
                 queue.flush();
             }

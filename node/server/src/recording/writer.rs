@@ -11,7 +11,7 @@ use std::{
 
 use seedlog_core::{
     ids::NodeId,
-    recording::{Compressor, ENTRY_BYTES_MAX, Item},
+    recording::{Compressor, ENTRY_BYTES_MAX, Entry},
     time::Timestamp,
 };
 
@@ -110,7 +110,7 @@ impl Queue {
     ) -> io::Result<()> {
         let (mut compressor, mut entries, mut bytes) = (Compressor::new()?, Vec::new(), Vec::new());
 
-        Item::Build(BUILD_ID.clone()).encode(&mut entries);
+        Entry::Build(BUILD_ID.clone()).encode(&mut entries);
         loop {
             for chunk in entries.chunks(CHUNK_BYTES) {
                 bytes.clear();

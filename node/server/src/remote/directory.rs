@@ -10,10 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use seedlog_core::{
-    remote::{StoreError, StoreOp, StoreResult},
-    sorted::StableSort,
-};
+use seedlog_core::remote::{StoreError, StoreOp, StoreResult};
 
 use super::{failed, fill, is_name};
 use crate::files::private;
@@ -120,7 +117,7 @@ impl Directory {
                 }
             }
         }
-        keys.stable_sort();
+        keys.sort();
         for key in keys {
             if lines.len() == PAGE_KEYS {
                 break;

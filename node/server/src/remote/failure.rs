@@ -1,6 +1,6 @@
 //! Classifies and words failures. A server can quote the signed request, so its text is filtered before it is shown.
 
-use seedlog_core::{remote::StoreError, sorted::StableSort};
+use seedlog_core::remote::StoreError;
 
 use super::xml::Document;
 
@@ -114,7 +114,7 @@ impl From<Failure> for StoreError {
 fn redact(text: &str, secrets: &[&str]) -> String {
     let mut secrets = secrets.to_vec();
     // Longest first, since one can contain another.
-    secrets.stable_sort_by_key(|it| std::cmp::Reverse(it.len()));
+    secrets.sort_by_key(|it| std::cmp::Reverse(it.len()));
     let secrets = secrets.into_iter().filter(|it| !it.is_empty());
     let text = secrets.fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN));
     let words = text.split_whitespace().map(|word| {

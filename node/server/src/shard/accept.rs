@@ -7,7 +7,6 @@ use seedlog_core::{
     broker::{Call, ConnectionRates},
     config::broker_keys,
     ids::ConnectionId,
-    sorted::StableSort,
 };
 use tokio::net::{TcpListener, TcpStream};
 
@@ -228,7 +227,7 @@ impl Shard {
         if own.len() < count / 2 {
             return;
         }
-        own.stable_sort();
+        own.sort();
         own.truncate((count / 4).min(EVICTIONS_MAX));
         tracing::warn!(%address, count, closed = own.len(), "one address has most connections at the limit of open files; set max.connections.per.ip");
         for (_, id) in own {

@@ -1,8 +1,8 @@
 //! `max.connections` of each listener, and `max.connection.creation.rate`.
 
-use std::rc::Rc;
+use std::{collections::BTreeMap, rc::Rc};
 
-use seedlog_core::{broker::Broker, config::broker_keys, sorted::SortedMap, time::Instant};
+use seedlog_core::{broker::Broker, config::broker_keys, time::Instant};
 
 /// Counts a connection towards its listener until it is dropped.
 pub(super) type Permit = Rc<()>;
@@ -10,7 +10,7 @@ pub(super) type Permit = Rc<()>;
 #[derive(Debug, Default)]
 pub(super) struct ListenerLimits {
     /// By listener index; `None` is the whole broker.
-    scopes: SortedMap<Option<u16>, Scope>,
+    scopes: BTreeMap<Option<u16>, Scope>,
 }
 
 #[derive(Debug, Default)]

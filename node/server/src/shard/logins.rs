@@ -4,7 +4,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use seedlog_core::{ids::ConnectionId, sorted::StableSort, time::Instant};
+use seedlog_core::{ids::ConnectionId, time::Instant};
 
 use super::{LogLimiter, Shard};
 
@@ -82,7 +82,7 @@ pub(super) fn drop_stalled(shard: &mut Shard) {
         Some((*id, connection.peer(), login?))
     });
     let mut pending: Vec<(ConnectionId, SocketAddr, Login)> = pending.collect();
-    pending.stable_sort_by_key(|(id, ..)| *id);
+    pending.sort_by_key(|(id, ..)| *id);
     let room = shard.room_for_clients().min(shard.limits.connections_max);
     shard.logins.is_crowded = pending.len() + shard.logins.handshakes > LOGINS_MAX.min(room / 4);
     let now = shard.now.instant;

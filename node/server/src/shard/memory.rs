@@ -1,6 +1,7 @@
 //! Applies the core's [admission](seedlog_core::admission) to the sockets of all threads.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -11,11 +12,9 @@ use std::{
 
 use seedlog_core::{
     admission::{Admission, PartialFrame},
-    broker::Call,
-    broker::mirroring::is_source,
+    broker::{Call, mirroring::is_source},
     ids::ConnectionId,
     planted::PlantedSet,
-    sorted::{SortedMap, StableSort},
 };
 
 use super::{READ_BYTES, Shard, connection::Place, write_backlog::UNBUDGETED_BYTES_MAX};
@@ -44,10 +43,10 @@ struct State {
     /// The frames on their way from an I/O thread to the machine.
     transit_bytes: usize,
     /// The frames above [`READ_BYTES`] that are arriving, as of their last read.
-    large_frames: SortedMap<ConnectionId, PartialFrame>,
+    large_frames: BTreeMap<ConnectionId, PartialFrame>,
     /// The connections that were refused memory, each with its task's waker until it is woken. One stays here until its task has
     /// run again, because that can take several sweeps on a busy thread, and its peer is not to blame.
-    refused: SortedMap<ConnectionId, Option<Waker>>,
+    refused: BTreeMap<ConnectionId, Option<Waker>>,
 }
 
 /// One connection's part of the memory, which is freed with it.
@@ -97,8 +96,8 @@ impl RequestMemory {
             held_bytes: 0,
             unbudgeted_bytes: 0,
             transit_bytes: 0,
-            large_frames: SortedMap::new(),
-            refused: SortedMap::new(),
+            large_frames: BTreeMap::new(),
+            refused: BTreeMap::new(),
         });
         let is_scarce = AtomicBool::new(false);
         Self(Arc::new(Shared { state, is_scarce }))
@@ -313,7 +312,7 @@ impl Shard {
                 }
             }
         }
-        probed.stable_sort();
+        probed.sort();
         probed.into_iter().for_each(|id| self.flush(id));
     }
 }

@@ -18,7 +18,7 @@ use seedlog_core::{
 use crate::{
     Clock,
     files::{Done, Files},
-    machine::{Adapter, Core, Machine},
+    machine::Machine,
     monitor::Monitor,
     tls::NodeSecurity,
 };
@@ -65,10 +65,6 @@ use memory::RequestMemory;
 pub use resources::ShardResources;
 pub use tasks::{Exit, Stop};
 
-// Released names.
-#[doc(hidden)]
-pub use self::ShardResources as Ground;
-
 /// Receives a machine's events, for logging and the ready line.
 pub type Observer = Box<dyn FnMut(&Event)>;
 
@@ -77,24 +73,11 @@ pub type Observer = Box<dyn FnMut(&Event)>;
 /// # Errors
 ///
 /// When the event loop cannot be made or a socket cannot be registered with it.
-pub fn serve<M: Machine + 'static>(
-    ground: ShardResources,
+pub fn serve(
+    resources: ShardResources,
     limits: Limits,
     clock: Clock,
-    machine: M,
-    observer: Observer,
-    stop: Stop,
-) -> io::Result<Exit> {
-    let machine = Box::new(Adapter::new(machine));
-    drive(ground, limits, clock, machine, observer, stop)
-}
-
-/// Has no type parameter, so that the event loop is compiled once, and in this optimised crate.
-pub(crate) fn drive(
-    ground: ShardResources,
-    limits: Limits,
-    clock: Clock,
-    machine: Box<dyn Core>,
+    machine: Box<dyn Machine>,
     observer: Observer,
     stop: Stop,
 ) -> io::Result<Exit> {
@@ -103,24 +86,24 @@ pub(crate) fn drive(
         .enable_time()
         .build()?;
 
-    let buffers = ground.files.buffers().sibling();
+    let buffers = resources.files.buffers().sibling();
     buffers.keep_at_most(limits.partial_bytes_max / 2);
-    let (threads, reports) = IoThreads::new(ground.threads, buffers.sibling());
-    let connections_max = limits.connections_max.min(ground.connections_room);
+    let (threads, reports) = IoThreads::new(resources.threads, buffers.sibling());
+    let connections_max = limits.connections_max.min(resources.connections_room);
     let memory = RequestMemory::new(limits.partial_bytes_max);
     let shard = Shard {
         clock,
         now: clock.now(),
         machine,
-        files: ground.files,
+        files: resources.files,
         limits: Limits {
             connections_max,
             ..limits
         },
-        connections_room: ground.connections_room,
+        connections_room: resources.connections_room,
         connections: FxHashMap::default(),
         accepted: accept::Accepted::default(),
-        security: ground.security,
+        security: resources.security,
         logins: logins::Logins::default(),
         next_connection: 0,
         dials: Dials::default(),
@@ -138,7 +121,7 @@ pub(crate) fn drive(
         write_time: WriteTime::default(),
         later: None,
         observer,
-        monitor: ground.monitor,
+        monitor: resources.monitor,
         stopped: false,
         fatal: None,
         timer: None,
@@ -154,19 +137,19 @@ pub(crate) fn drive(
     let tasks = tokio::task::LocalSet::new();
     let spawner = tasks.enter();
     tasks::spawn(handoff::feed_reports(Rc::clone(&shard), reports));
-    store::start(&shard, ground.store);
-    if let Some(messages) = ground.schemas {
+    store::start(&shard, resources.store);
+    if let Some(messages) = resources.schemas {
         tasks::spawn(schemas::run(Rc::clone(&shard), messages));
     }
     drop(spawner);
-    let run = tasks::run(Rc::clone(&shard), ground.listeners, ground.done, stop);
+    let run = tasks::run(Rc::clone(&shard), resources.listeners, resources.done, stop);
     // As a task, it is not polled at every wake-up of the thread.
     let run = tasks.spawn_local(run);
     let run = async {
         run.await
             .unwrap_or_else(|error| resume_unwind(error.into_panic()))
     };
-    let exit = tasks.block_on(&runtime, tasks::unless_killed(ground.kill, run));
+    let exit = tasks.block_on(&runtime, tasks::unless_killed(resources.kill, run));
     shard.borrow_mut().threads.stop();
     drop((tasks, shard));
     // Do not wait for DNS lookups or object store requests in progress.
@@ -178,7 +161,7 @@ struct Shard {
     clock: Clock,
     /// Both clocks at the start of the turn.
     now: Now,
-    machine: Box<dyn Core>,
+    machine: Box<dyn Machine>,
     files: Files,
     limits: Limits,
     /// The descriptor budget for connections.
@@ -361,7 +344,6 @@ impl Shard {
                         waker.wake();
                     }
                 }
-                _ => unreachable!("the node knows every effect of its core"),
             }
         }
     }

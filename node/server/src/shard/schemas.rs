@@ -1,11 +1,10 @@
 //! The event loop's side of the schema registry's REST thread, and of the logins to the monitoring listener.
 
-use std::{cell::RefCell, rc::Rc};
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
 use seedlog_core::{
     broker::{Call, schemas::Access},
     registry::Outcome,
-    sorted::SortedMap,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -14,7 +13,7 @@ use crate::registry::Message;
 
 /// The commands that wait for their outcomes, by id.
 #[derive(Default)]
-pub(super) struct SchemaCommands(SortedMap<u64, oneshot::Sender<Outcome>>);
+pub(super) struct SchemaCommands(BTreeMap<u64, oneshot::Sender<Outcome>>);
 
 impl SchemaCommands {
     pub(super) fn complete(&mut self, id: u64, outcome: Outcome) {

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use seedlog_core::{broker::Call, sorted::StableSort};
+use seedlog_core::broker::Call;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -99,7 +99,7 @@ async fn drop_untrusted(shard: &RefCell<Shard>) {
         );
     let verify = move || {
         clients.retain(|(.., certificate)| !certificate.is_trusted());
-        clients.stable_sort_by_key(|(id, ..)| *id);
+        clients.sort_by_key(|(id, ..)| *id);
         clients
     };
     for (id, peer, _) in spawn_blocking(verify).await.unwrap_or_default() {

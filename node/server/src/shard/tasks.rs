@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use seedlog_core::{broker::Call, ids::ConnectionId, sorted::StableSort, time::Instant};
+use seedlog_core::{broker::Call, ids::ConnectionId, time::Instant};
 use tokio::{
     sync::mpsc::{UnboundedReceiver, unbounded_channel},
     task::JoinHandle,
@@ -293,7 +293,7 @@ impl Shard {
             .map(|(id, _)| *id)
             .collect();
         // Sort by arrival, so that the machine's inputs do not depend on hash order.
-        silent.stable_sort();
+        silent.sort();
         for id in silent {
             if let Some(connection) = self.connections.get(&id) {
                 tracing::info!(peer = %connection.peer(), "closed idle connection");

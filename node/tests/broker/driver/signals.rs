@@ -87,7 +87,12 @@ fn toy_process() {
     ];
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let config = NodeConfig::from_settings(settings).unwrap();
-    let ended = seedlog::run(&config, |_, _, _| Toy::start_stuck(stuck), Stop::Signals);
+    let ended = seedlog::run(
+        &config,
+        |_, _, _| Toy::start_stuck(stuck),
+        Stop::Signals,
+        None,
+    );
     std::process::exit(match ended {
         Ok(Exit::Clean) => 0,
         Ok(Exit::Forced) => 130,

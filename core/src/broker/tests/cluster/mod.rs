@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::{
-    single::{Disk, counted_turn, produce_request},
+    single::{Disk, counted_turn, poll_local_effect, produce_request},
     *,
 };
 use crate::{
@@ -52,7 +52,7 @@ struct Packet {
     at: Instant,
     to: usize,
     incarnation: u8,
-    input: Input,
+    input: Call,
 }
 
 /// A frame for a host outside the cluster, or for a connection that has ended.
@@ -182,7 +182,7 @@ impl Net {
         self.drain(at);
         for (connection, listener) in [CLIENT, REPLICA].into_iter().zip(listeners) {
             let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5000));
-            let connected = Input::Connected {
+            let connected = Call::Connected {
                 connection,
                 peer,
                 listener,
@@ -205,11 +205,11 @@ impl Net {
         node.incarnation += 1;
         for (other, connection) in std::mem::take(&mut node.links).into_values() {
             self.nodes[other].links.remove(&connection);
-            self.send(other, Input::Closed { connection });
+            self.send(other, Call::Closed { connection });
         }
     }
 
-    fn send(&mut self, to: usize, input: Input) {
+    fn send(&mut self, to: usize, input: Call) {
         self.parcels.push(Packet {
             at: self.now.instant.plus_millis(DELAY_MS),
             to,
@@ -218,7 +218,7 @@ impl Net {
         });
     }
 
-    pub(super) fn feed(&mut self, at: usize, input: Input) {
+    pub(super) fn feed(&mut self, at: usize, input: Call) {
         if let Some(broker) = &mut self.nodes[at].broker {
             self.longest_turn = counted_turn(broker, self.now, input).max(self.longest_turn);
             self.drain(at);
@@ -229,34 +229,35 @@ impl Net {
         let mut sent = VecDeque::new();
         loop {
             let mut done = Vec::new();
-            while let Some(output) = self.nodes[at].broker.as_mut().and_then(Broker::poll_output) {
+            while let Some(output) = self.nodes[at].broker.as_mut().and_then(poll_local_effect) {
                 match output {
-                    Output::Storage(op) => {
+                    Effect::Storage(op) => {
                         let result = self.nodes[at].disk.run(op.op);
                         done.push(Completion { id: op.id, result });
                     }
-                    Output::Send { connection, frame } => {
+                    Effect::Send { connection, frame } => {
                         self.carry(at, connection, frame);
                         sent.push_back(connection);
                     }
-                    Output::Event(event) => self.nodes[at].events.push(event),
-                    Output::Stopped => self.nodes[at].broker = None,
-                    Output::Dial {
+                    Effect::Event(event) => self.nodes[at].events.push(event),
+                    Effect::Stopped => self.nodes[at].broker = None,
+                    Effect::Dial {
                         connection,
                         host,
                         port,
                         ..
                     } => self.dial(at, connection, &host, port),
-                    Output::Close { connection } => self.hang_up(at, connection),
-                    Output::PauseReading { .. }
-                    | Output::ResumeReading { .. }
-                    | Output::LimitConnections { .. } => {}
+                    Effect::Close { connection } => self.hang_up(at, connection),
+                    Effect::PauseReading { .. }
+                    | Effect::ResumeReading { .. }
+                    | Effect::LimitConnections { .. } => {}
+                    other => panic!("no test expects {other:?}"),
                 }
             }
             let input = if !done.is_empty() {
-                Input::StorageMany(done)
+                Call::StorageMany(done)
             } else if let Some(connection) = sent.pop_front() {
-                Input::Sent { connection }
+                Call::Sent { connection }
             } else {
                 return;
             };
@@ -270,31 +271,31 @@ impl Net {
         let is_host = |at: &usize| format!("{}-{at}", self.host) == host;
         let Some(to) = (0..self.nodes.len()).find(is_host) else {
             return match host == REFUSING_HOST {
-                true => self.send(from, Input::Closed { connection }),
-                false => self.send(from, Input::Dialled { connection }),
+                true => self.send(from, Call::Closed { connection }),
+                false => self.send(from, Call::Dialled { connection }),
             };
         };
         if self.nodes[to].broker.is_none() {
-            return self.send(from, Input::Closed { connection });
+            return self.send(from, Call::Closed { connection });
         }
         let other = &mut self.nodes[to];
         other.next_accepted += 1;
         let accepted = ConnectionId(other.next_accepted);
         other.links.insert(accepted, (from, connection));
         self.nodes[from].links.insert(connection, (to, accepted));
-        let connected = Input::Connected {
+        let connected = Call::Connected {
             connection: accepted,
             peer: std::net::SocketAddr::from(([127, 0, 0, 1], 6000)),
             listener: u16::from(port == 9093 && self.dedicated_controllers == 0),
         };
         self.send(to, connected);
-        self.send(from, Input::Dialled { connection });
+        self.send(from, Call::Dialled { connection });
     }
 
     fn hang_up(&mut self, at: usize, connection: ConnectionId) {
         if let Some((other, theirs)) = self.nodes[at].links.remove(&connection) {
             self.nodes[other].links.remove(&theirs);
-            self.send(other, Input::Closed { connection: theirs });
+            self.send(other, Call::Closed { connection: theirs });
         }
     }
 
@@ -304,7 +305,7 @@ impl Net {
             self.nodes[at].responses.push_back(bytes);
         } else if let Some((other, theirs)) = self.nodes[at].links.get(&connection).copied() {
             let connection = theirs;
-            self.send(other, Input::Frame { connection, bytes });
+            self.send(other, Call::Frame { connection, bytes });
             let packet = self.parcels.last_mut().unwrap();
             packet.at =
                 (packet.at).plus_millis(self.nodes[at].delay_ms + self.nodes[other].delay_ms);
@@ -365,7 +366,7 @@ impl Net {
             }
             for (at, deadline) in deadlines.iter_mut().enumerate() {
                 if deadline.is_some_and(|deadline| deadline <= self.now.instant) {
-                    self.feed(at, Input::Timeout);
+                    self.feed(at, Call::Timeout);
                     *deadline = self.nodes[at].deadline();
                 }
             }
@@ -410,7 +411,7 @@ impl Net {
         self.correlation_id += 1;
         let frame = encode_request(version, self.correlation_id, "test", request).unwrap();
         self.nodes[at].responses.clear();
-        self.feed(at, Input::request(connection, &frame));
+        self.feed(at, Call::request(connection, &frame));
         assert!(
             self.run(30_000, |net| !net.nodes[at].responses.is_empty()),
             "no response"

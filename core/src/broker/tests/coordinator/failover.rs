@@ -53,7 +53,7 @@ impl Net {
 
 #[test]
 fn offsets_and_members_survive_a_killed_or_stopped_coordinator() {
-    for end in [Net::kill, |net: &mut Net, at| net.feed(at, Input::Stop)] {
+    for end in [Net::kill, |net: &mut Net, at| net.feed(at, Call::Stop)] {
         let (mut net, old) = cluster();
         let other = (old + 1) % 3;
         assert_eq!(net.committed(other), Err(NOT_COORDINATOR));
@@ -150,7 +150,7 @@ fn every_broker_creates_the_offsets_topic_with_its_own_settings() {
 fn resignation_fails_a_commit_that_waits_for_a_follower() {
     let (mut net, at) = cluster();
     net.power_off((at + 1) % 3);
-    net.feed(at, Input::Stop);
+    net.feed(at, Call::Stop);
     let log_ends = |net: &Net, node: usize| -> i64 {
         let probe = net.nodes[node].broker.as_ref().unwrap().probe();
         probe.partitions.iter().map(|partition| partition.end).sum()

@@ -114,7 +114,7 @@ fn corrupt_log_is_never_served_in_part() {
 fn parked_join_does_not_delay_shutdown() {
     let mut host = coordinator();
     assert!(host.round_trip_on(CLIENT, 3, &join("g")).is_none());
-    host.handle(Input::Stop);
+    host.handle(Call::Stop);
     assert_eq!(
         host.late_response::<JoinGroupRequestData>(3).error_code,
         NOT_COORDINATOR

@@ -60,11 +60,11 @@ fn full_group_state_is_a_condition_until_the_limit_is_raised_without_a_restart()
 fn eviction_frees_a_request_that_the_coordinator_holds() {
     let mut host = limited_to_one_mib("seedlog.memory.budget.bytes");
     let peer = ([127, 0, 0, 1], 5001).into();
-    host.handle(Input::connected(OTHER, peer));
+    host.handle(Call::connected(OTHER, peer));
     let mut request = join("g");
     request.protocols[0].metadata = vec![0; 200_000].into();
     let frame = encode_request(3, 1, "test", &request).unwrap();
-    host.handle(Input::request(OTHER, &frame));
+    host.handle(Call::request(OTHER, &frame));
     assert!(!frame.is_unique());
     assert!(host.round_trip_on(CLIENT, 3, &request).is_none());
     assert!(frame.is_unique());

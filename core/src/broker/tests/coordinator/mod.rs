@@ -8,7 +8,7 @@ mod routing;
 mod writing;
 
 use super::{
-    Input,
+    Call,
     single::{CLIENT, Disk, Host},
 };
 use crate::{
@@ -85,7 +85,7 @@ fn join(group: &str) -> JoinGroupRequestData {
 fn start(disk: Disk, seed: u8) -> Host {
     let mut host = Host::start(disk, seed, &[("offsets.topic.replication.factor", "1")]);
     let peer = ([127, 0, 0, 1], 5001).into();
-    host.handle(Input::connected(OTHER, peer));
+    host.handle(Call::connected(OTHER, peer));
     host
 }
 

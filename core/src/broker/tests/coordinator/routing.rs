@@ -118,7 +118,7 @@ fn rebalance_completes_after_a_parked_member_disconnects() {
     let mut host = coordinator();
     assert!(host.round_trip_on(CLIENT, 3, &join("g")).is_none());
     assert!(host.round_trip_on(OTHER, 3, &join("g")).is_none());
-    host.handle(Input::Closed { connection: OTHER });
+    host.handle(Call::Closed { connection: OTHER });
     host.wait(3_000);
     host.wait(3_000);
     let response = host.late_response::<JoinGroupRequestData>(3);

@@ -10,7 +10,7 @@ use std::{cell::Cell, collections::BTreeMap, rc::Rc};
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
-    Input,
+    Call,
     cluster::{Net, Outgoing},
 };
 use crate::{
@@ -183,8 +183,8 @@ impl Link {
     /// Makes the mirror connect again, and so repeat its checks.
     fn disconnect(&mut self) {
         for (own, (at, connection)) in std::mem::take(&mut self.connections) {
-            self.source.feed(0, Input::Closed { connection: own });
-            self.mirror.feed(at, Input::Closed { connection });
+            self.source.feed(0, Call::Closed { connection: own });
+            self.mirror.feed(at, Call::Closed { connection });
         }
     }
 
@@ -208,7 +208,7 @@ impl Link {
         let connection = known.map(|it| *it.0).unwrap_or_else(|| {
             let own = ConnectionId(FIRST_CONNECTION + self.requests as u64);
             let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 7000));
-            self.source.feed(0, Input::connected(own, peer));
+            self.source.feed(0, Call::connected(own, peer));
             self.connections.insert(own, (at, theirs));
             own
         });
@@ -220,7 +220,7 @@ impl Link {
         if let RequestBody::Fetch(fetch) = request.body {
             self.max_wait_ms.set(fetch.max_wait_ms);
         }
-        self.source.feed(0, Input::Frame { connection, bytes });
+        self.source.feed(0, Call::Frame { connection, bytes });
     }
 
     fn pass_response(&mut self, response: Outgoing) {
@@ -233,7 +233,7 @@ impl Link {
             Some(edit) => edit(version, &response.bytes),
             None => response.bytes,
         };
-        self.mirror.feed(at, Input::Frame { connection, bytes });
+        self.mirror.feed(at, Call::Frame { connection, bytes });
     }
 }
 

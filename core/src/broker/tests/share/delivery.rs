@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    broker::{Input, tests::single::produce_request},
+    broker::{Call, tests::single::produce_request},
     event::Event,
     ids::ConnectionId,
     protocol::decode_response,
@@ -21,7 +21,7 @@ impl Worker {
     fn connect(host: &mut Host, topic: KafkaUuid, number: u64) -> Self {
         let connection = ConnectionId(100 + number);
         let peer = ([127, 0, 0, 1], 5000).into();
-        host.handle(Input::connected(connection, peer));
+        host.handle(Call::connected(connection, peer));
         let member = Member {
             id: number.to_string().leak(),
             topic,
@@ -66,7 +66,7 @@ impl Worker {
     }
 
     fn crash(&self, host: &mut Host) {
-        host.handle(Input::Closed {
+        host.handle(Call::Closed {
             connection: self.connection,
         });
     }
@@ -136,7 +136,7 @@ fn delivery_counts_only_once_its_response_has_reached_the_socket() {
     host.wait(30_000);
     assert_eq!(c.fetch(host, 1, &[]), [(0, 0, 1)]);
     host.wait(20_000);
-    host.handle(Input::Sent {
+    host.handle(Call::Sent {
         connection: c.connection,
     });
     host.wait(29_999);
@@ -152,7 +152,7 @@ fn connection_that_the_broker_closes_uses_up_no_delivery() {
     for number in 1..3 {
         let mut worker = Worker::connect(host, topic, number);
         assert_eq!(worker.fetch(host, 1, &[]), [(0, 0, 1)]);
-        host.handle(Input::Frame {
+        host.handle(Call::Frame {
             connection: worker.connection,
             bytes: "not a request".into(),
         });
@@ -170,7 +170,7 @@ fn fetches_wait_for_slow_members_and_only_stalled_ones_are_named() {
     let counts = workers.each_mut().map(|it| it.fetch(host, 1, &[]).len());
     assert_eq!(counts, [1, 1, 1, 1, 0, 0, 0, 0]);
 
-    host.handle(Input::Sent {
+    host.handle(Call::Sent {
         connection: workers[0].connection,
     });
     assert_eq!(workers[0].fetch(host, 1, &[(0, 0, 1)]), [(0, 4, 1)]);

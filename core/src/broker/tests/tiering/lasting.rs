@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    broker::{Input, tests::cluster::CLIENT},
+    broker::{Call, tests::cluster::CLIENT},
     event::Event,
     protocol::{
         decode_response, encode_request,
@@ -134,7 +134,7 @@ fn lookup_by_time_outlasts_a_failed_download() {
     let frame = encode_request(7, 1, "test", &request.with_topics(vec![topic])).unwrap();
     cluster.net.nodes[0].responses.clear();
     cluster.is_store_down = true;
-    cluster.net.feed(0, Input::request(CLIENT, &frame));
+    cluster.net.feed(0, Call::request(CLIENT, &frame));
     cluster.run(1);
     cluster.is_store_down = false;
     cluster.run(2);

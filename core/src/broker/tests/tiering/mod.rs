@@ -118,7 +118,7 @@ impl Cluster {
     /// Serves one node, and lets 10 ms pass.
     fn step(&mut self, at: usize) {
         while let Some(broker) = &mut self.net.nodes[at].broker
-            && let Some(request) = broker.poll_store_request()
+            && let Some(request) = broker.replicas.poll_store_request()
         {
             self.store_requests += 1;
             let is_denied = matches!((&request.op, self.denied_puts), (StoreOp::Put { key, .. }, Some(part)) if key.contains(part));
@@ -130,7 +130,13 @@ impl Cluster {
                 } else {
                     perform(&mut self.objects, request.op)
                 };
-            broker.on_store_result(self.net.now, request.id, &result);
+            broker.call(
+                self.net.now,
+                Call::Store {
+                    id: request.id,
+                    result,
+                },
+            );
             self.net.drain(at);
         }
         self.net.run(10, |_| false);

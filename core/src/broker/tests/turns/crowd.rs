@@ -10,7 +10,7 @@ use super::{
 use crate::{
     batch::{BatchBuilder, Compression, NewRecord, ProducerState},
     broker::{
-        Input,
+        Call,
         tests::single::{CLIENT, CONTROLLER, Disk, Host, produce_request},
     },
     controller::image::MetadataImage,
@@ -207,7 +207,7 @@ impl Crowd {
             _ if api.serves_on(Listener::Broker) && !own.contains_key("listener") => CLIENT,
             _ => CONTROLLER,
         };
-        self.host.handle(Input::Frame { connection, bytes });
+        self.host.handle(Call::Frame { connection, bytes });
         Sent {
             api,
             version,
@@ -218,7 +218,7 @@ impl Crowd {
     fn connect(&mut self) -> ConnectionId {
         self.connections += 1;
         let connection = ConnectionId(self.connections);
-        (self.host).handle(Input::connected(connection, ([127, 0, 0, 1], 5001).into()));
+        (self.host).handle(Call::connected(connection, ([127, 0, 0, 1], 5001).into()));
         connection
     }
 

@@ -103,7 +103,7 @@ fn run(large: Option<Dimension>) -> Turns {
             let cluster = crowd.host.broker.cluster.as_mut().unwrap();
             let end = cluster.committed_end();
             cluster.append_records(vec![record.clone()]);
-            crowd.host.handle(super::Input::Timeout);
+            crowd.host.handle(super::Call::Timeout);
             assert!(crowd.host.broker.cluster.as_ref().unwrap().committed_end() > end);
         });
     }

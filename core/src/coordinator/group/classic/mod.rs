@@ -8,7 +8,10 @@
 mod join;
 mod rebalance;
 
-use std::fmt::Display;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+};
 
 pub(super) use self::{join::Join, rebalance::check_sync_protocol};
 use super::{
@@ -25,7 +28,6 @@ use crate::{
     planted::Planted,
     protocol::{ErrorCode, consumer},
     replay_check::StoredState,
-    sorted::{SortedMap, SortedSet},
 };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,16 +49,16 @@ pub(super) struct ClassicGroup {
     state: State,
     metadata: GroupMetadata,
     /// Member ids by instance id.
-    instances: SortedMap<Id, Id>,
+    instances: BTreeMap<Id, Id>,
     protocols: Counts<Id>,
     /// Ids that were returned with MEMBER_ID_REQUIRED and have not been used yet.
-    pending: SortedSet<Id>,
+    pending: BTreeSet<Id>,
     /// Members that have not completed a join phase yet.
-    newcomers: SortedSet<Id>,
+    newcomers: BTreeSet<Id>,
     /// Members that have not sent SyncGroup in this generation.
-    unsynced: SortedSet<Id>,
-    held_joins: SortedMap<Id, ReplyToken>,
-    held_syncs: SortedMap<Id, ReplyToken>,
+    unsynced: BTreeSet<Id>,
+    held_joins: BTreeMap<Id, ReplyToken>,
+    held_syncs: BTreeMap<Id, ReplyToken>,
     member_bytes: usize,
 }
 
@@ -156,11 +158,11 @@ impl ClassicGroup {
     }
 
     /// Returns the topics that members subscribe to, or `None` if their metadata does not say.
-    pub(super) fn subscribed_topics(&self) -> Option<SortedSet<Id>> {
+    pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<Id>> {
         if !self.is_empty() && !self.has_consumers() {
             return None;
         }
-        let mut topics = SortedSet::new();
+        let mut topics = BTreeSet::new();
         for member in self.metadata.members.values() {
             let metadata = member.protocols.metadata(self.metadata.protocol.as_deref());
             let names = consumer::decode_subscribed_topics(&metadata).ok()?;
@@ -306,7 +308,7 @@ impl ClassicGroup {
 
 /// Selects the protocol that most members prefer among those that all of them support.
 pub(super) fn select_protocol(
-    members: &SortedMap<Id, ClassicMember>,
+    members: &BTreeMap<Id, ClassicMember>,
     supported: &Counts<Id>,
 ) -> Option<Id> {
     let mut votes = Counts::default();

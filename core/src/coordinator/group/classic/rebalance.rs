@@ -1,6 +1,6 @@
 //! The phases of a rebalance and their timeouts.
 
-use std::mem;
+use std::{collections::BTreeMap, mem};
 
 use bytes::Bytes;
 
@@ -22,7 +22,6 @@ use crate::{
         ErrorCode, KafkaString,
         messages::{SyncGroupRequestData, SyncGroupResponseData},
     },
-    sorted::SortedMap,
 };
 
 /// The shortest period of a repeating timer, whatever timeout the clients chose.
@@ -163,7 +162,7 @@ impl ClassicGroup {
         request: &SyncGroupRequestData,
     ) -> Result<(), ErrorCode> {
         let entries = request.assignments.iter();
-        let assignments: SortedMap<&str, &[u8]> = entries
+        let assignments: BTreeMap<&str, &[u8]> = entries
             .map(|entry| (entry.member_id.as_str(), &*entry.assignment))
             .collect();
         let mut next = self.metadata.clone();

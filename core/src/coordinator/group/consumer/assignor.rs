@@ -1,11 +1,10 @@
 //! The server-side assignors. Members are indexes into the list of previous targets.
 
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use crate::{
     coordinator::group::records::Partitions,
     ids::{TopicIdPartition, Uuid},
-    sorted::{SortedMap, SortedSet},
 };
 
 /// Bounds the balancing of overlapping subscriptions. Equal subscriptions need one pass.
@@ -82,13 +81,13 @@ fn range(topics: &[Topics], members: usize) -> Vec<Partitions> {
 }
 
 fn uniform(topics: &[Topics], previous: &[&Partitions]) -> Vec<Partitions> {
-    let mut owners: SortedMap<TopicIdPartition, usize> = SortedMap::new();
+    let mut owners: BTreeMap<TopicIdPartition, usize> = BTreeMap::new();
     for (member, target) in previous.iter().enumerate() {
         owners.extend(target.iter().map(|partition| (*partition, member)));
     }
     let mut loads = vec![0; previous.len()];
     // Pools with few subscribers come first, because they have the least choice.
-    let mut pools: SortedMap<(usize, &[usize]), Pool> = SortedMap::new();
+    let mut pools: BTreeMap<(usize, &[usize]), Pool> = BTreeMap::new();
     for topic in topics {
         let key = (topic.subscribers.len(), &*topic.subscribers);
         let pool = pools
@@ -124,7 +123,7 @@ fn uniform(topics: &[Topics], previous: &[&Partitions]) -> Vec<Partitions> {
 
 /// The partitions of all topics with the same subscribers, which are interchangeable.
 struct Pool {
-    held: SortedMap<usize, Vec<TopicIdPartition>>,
+    held: BTreeMap<usize, Vec<TopicIdPartition>>,
     unassigned: Vec<TopicIdPartition>,
 }
 
@@ -153,7 +152,7 @@ impl Pool {
 
     /// Gives each unassigned partition to the least loaded subscriber.
     fn distribute(&mut self, loads: &mut [usize]) {
-        let mut receivers: SortedSet<(usize, usize)> = self.by_load(loads);
+        let mut receivers: BTreeSet<(usize, usize)> = self.by_load(loads);
         for partition in std::mem::take(&mut self.unassigned) {
             let (load, member) = receivers.pop_first().expect("a topic has subscribers");
             self.give(member, partition, loads);
@@ -164,7 +163,7 @@ impl Pool {
     /// Moves partitions from the most to the least loaded subscriber until they differ by at most
     /// one. Returns the number of moves.
     fn balance(&mut self, loads: &mut [usize]) -> usize {
-        let mut receivers: SortedSet<(usize, usize)> = self.by_load(loads);
+        let mut receivers: BTreeSet<(usize, usize)> = self.by_load(loads);
         let mut donors: BinaryHeap<(usize, usize)> = self.by_load(loads);
         let mut moves = 0;
         while let Some((most, donor)) = donors.pop()

@@ -2,14 +2,12 @@
 //!
 //! The lazy DFA of `regex-automata` limits memory but does not report time, and this runs on the event loop.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use regex_automata::{
     nfa::thompson::{NFA, State},
     util::primitives::StateID,
 };
-
-use crate::sorted::{SortedMap, StableSort};
 
 /// The states are discarded beyond this size, and built again as needed.
 const CACHE_BYTES_MAX: usize = 4 << 20;
@@ -28,7 +26,7 @@ pub(super) struct Automaton {
 
 #[derive(Debug, Default)]
 struct Cache {
-    rows: SortedMap<Subset, u32>,
+    rows: BTreeMap<Subset, u32>,
     subsets: Vec<Subset>,
     /// One row per state: the next state for each byte class, then whether it accepts.
     table: Vec<u32>,
@@ -136,7 +134,7 @@ impl Automaton {
             }
             Some(_) => b'-',
         };
-        targets.stable_sort();
+        targets.sort();
         targets.dedup();
         targets.shrink_to_fit();
         self.steps += 16 + targets.len();

@@ -1,5 +1,7 @@
 //! Translates between classic and consumer groups.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::{ConsumerGroup, roster::Member};
@@ -20,7 +22,6 @@ use crate::{
     },
     ids::TopicIdPartition,
     protocol::{ErrorCode, KafkaString, consumer},
-    sorted::SortedMap,
 };
 
 /// The newest version of the assignment that SyncGroup carries.
@@ -126,7 +127,7 @@ impl ConsumerGroup {
     }
 
     fn to_classic(&self, step: &Step<'_>) -> Option<GroupMetadata> {
-        let mut members = SortedMap::new();
+        let mut members = BTreeMap::new();
         for (
             id,
             Member {

@@ -20,6 +20,8 @@ mod target;
 
 pub(crate) use self::regex::Matcher;
 pub(super) use self::{assignor::Assignor, heartbeat::validate_heartbeat};
+use std::collections::{BTreeMap, BTreeSet};
+
 use self::{
     regex::Regexes,
     roster::{Member, Roster},
@@ -33,12 +35,7 @@ use super::{
     step::Step,
     timers::Timer,
 };
-use crate::{
-    ids::TopicIdPartition,
-    protocol::ErrorCode,
-    sorted::{SortedMap, SortedSet},
-    time::Instant,
-};
+use crate::{ids::TopicIdPartition, protocol::ErrorCode, time::Instant};
 
 /// The epoch of a static member that has left and is expected back.
 const STATIC_LEAVE_EPOCH: i32 = -2;
@@ -48,10 +45,10 @@ const STATIC_LEAVE_EPOCH: i32 = -2;
 pub(super) struct ConsumerRecords {
     pub(super) epoch: Option<GroupEpoch>,
     pub(super) target_epoch: Option<TargetEpoch>,
-    pub(super) members: SortedMap<Id, MemberMetadata>,
-    pub(super) targets: SortedMap<Id, Partitions>,
-    pub(super) currents: SortedMap<Id, CurrentAssignment>,
-    pub(super) regexes: SortedMap<Id, ResolvedRegex>,
+    pub(super) members: BTreeMap<Id, MemberMetadata>,
+    pub(super) targets: BTreeMap<Id, Partitions>,
+    pub(super) currents: BTreeMap<Id, CurrentAssignment>,
+    pub(super) regexes: BTreeMap<Id, ResolvedRegex>,
 }
 
 impl ConsumerRecords {
@@ -72,7 +69,7 @@ pub(super) struct ConsumerGroup {
     roster: Roster,
     regexes: Regexes,
     /// Ids that were returned with MEMBER_ID_REQUIRED and have not been used yet.
-    pending: SortedSet<Id>,
+    pending: BTreeSet<Id>,
     /// The topics version that the metadata hash was last compared with.
     topics_version: Option<u64>,
     assigned_at: Option<Instant>,
@@ -176,7 +173,7 @@ impl ConsumerGroup {
         self.target.timestamp
     }
 
-    pub(super) fn subscribed_topics(&self) -> SortedSet<Id> {
+    pub(super) fn subscribed_topics(&self) -> BTreeSet<Id> {
         let matched = self
             .roster
             .regexes

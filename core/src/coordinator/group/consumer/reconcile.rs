@@ -1,5 +1,7 @@
 //! Moves one member towards its target without ever giving a partition two owners.
 
+use std::collections::BTreeMap;
+
 use super::{ConsumerGroup, roster::Member};
 use crate::{
     coordinator::group::{
@@ -11,7 +13,6 @@ use crate::{
     },
     ids::TopicIdPartition,
     planted::Planted,
-    sorted::SortedMap,
 };
 
 impl ConsumerGroup {
@@ -52,7 +53,7 @@ impl ConsumerGroup {
     ) -> CurrentAssignment {
         // A member that reports nothing has revoked nothing.
         let keeps_all = !step.planted.has(Planted::SILENCE_MEANS_REVOKED);
-        let still_owns = |partitions: &SortedMap<TopicIdPartition, i32>| {
+        let still_owns = |partitions: &BTreeMap<TopicIdPartition, i32>| {
             partitions
                 .keys()
                 .any(|partition| owned.map_or(keeps_all, |owned| owned.contains(partition)))

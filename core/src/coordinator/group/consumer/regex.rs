@@ -2,7 +2,10 @@
 //!
 //! Matching takes linear time, and one heartbeat does a bounded part of it. Topic names are ASCII, so Unicode support is off.
 
-use std::error::Error;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+};
 
 use regex_automata::{nfa::thompson, util::syntax};
 
@@ -18,7 +21,6 @@ use crate::{
         step::Step,
     },
     protocol::ErrorCode,
-    sorted::{SortedMap, SortedSet},
 };
 
 const MAX_NFA_BYTES: usize = 1 << 20;
@@ -94,7 +96,7 @@ impl Matcher {
 struct Entry {
     /// After a load, compiled on first use.
     matcher: Option<Matcher>,
-    topics: SortedSet<Id>,
+    topics: BTreeSet<Id>,
     /// The topics version and ACL fingerprint that `topics` reflects.
     version: Option<(u64, u64)>,
     scan: Option<Scan>,
@@ -106,7 +108,7 @@ struct Scan {
     /// The topics version and ACL fingerprint when the scan started.
     version: Option<(u64, u64)>,
     next: String,
-    matches: SortedSet<Id>,
+    matches: BTreeSet<Id>,
 }
 
 impl Entry {
@@ -162,14 +164,14 @@ impl Entry {
 /// The regexes of a group and the topics that they match.
 #[derive(Debug, Default)]
 pub(super) struct Regexes {
-    entries: SortedMap<Id, Entry>,
+    entries: BTreeMap<Id, Entry>,
     bytes: usize,
 }
 
 impl Regexes {
     pub(super) fn restore(
         step: &mut Step<'_>,
-        mut stored: SortedMap<Id, ResolvedRegex>,
+        mut stored: BTreeMap<Id, ResolvedRegex>,
         used: &Counts<Id>,
     ) -> Self {
         let mut regexes = Self::default();
@@ -193,8 +195,8 @@ impl Regexes {
         self.bytes
     }
 
-    pub(super) fn topics(&self, regex: &str) -> &SortedSet<Id> {
-        static NONE: SortedSet<Id> = SortedSet::new();
+    pub(super) fn topics(&self, regex: &str) -> &BTreeSet<Id> {
+        static NONE: BTreeSet<Id> = BTreeSet::new();
         self.entries.get(regex).map_or(&NONE, |entry| &entry.topics)
     }
 

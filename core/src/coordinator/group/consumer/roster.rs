@@ -1,5 +1,7 @@
 //! The members of a consumer group, with the indexes that keep a heartbeat from scanning them.
 
+use std::collections::BTreeMap;
+
 use crate::{
     coordinator::group::{
         Id,
@@ -8,7 +10,6 @@ use crate::{
         subscriptions::Subscriptions,
     },
     ids::{ConnectionId, TopicIdPartition},
-    sorted::SortedMap,
 };
 
 /// The estimated memory of one partition of an assignment.
@@ -38,9 +39,9 @@ impl Member {
 /// Only the methods below change the fields.
 #[derive(Debug, Default)]
 pub(super) struct Roster {
-    pub(super) members: SortedMap<Id, Member>,
+    pub(super) members: BTreeMap<Id, Member>,
     /// Member ids by instance id.
-    pub(super) instances: SortedMap<Id, Id>,
+    pub(super) instances: BTreeMap<Id, Id>,
     pub(super) topics: Counts<Id>,
     pub(super) regexes: Counts<Id>,
     pub(super) subscriptions: Subscriptions,

@@ -1,5 +1,7 @@
 //! The group epoch and the target assignment.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     Assignor, ConsumerGroup,
     assignor::Topics,
@@ -18,7 +20,6 @@ use crate::{
     },
     ids::{TopicIdPartition, Uuid},
     planted::Planted,
-    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 impl ConsumerGroup {
@@ -100,7 +101,7 @@ impl ConsumerGroup {
             .union(self.regexes.topics(&member.metadata.regex))
     }
 
-    pub(super) fn subscribed_ids(&self, image: &MetadataImage, member: &Member) -> SortedSet<Uuid> {
+    pub(super) fn subscribed_ids(&self, image: &MetadataImage, member: &Member) -> BTreeSet<Uuid> {
         self.subscription(member)
             .filter_map(|name| Some(image.topic(name)?.id()))
             .collect()
@@ -122,7 +123,7 @@ impl ConsumerGroup {
     /// Returns whether each partition is in the target of one of its subscribers.
     fn target_is_complete(&self, image: &MetadataImage) -> bool {
         let members: Vec<(&Id, &Member)> = self.roster.members.iter().collect();
-        let mut owners: SortedMap<TopicIdPartition, Vec<usize>> = SortedMap::new();
+        let mut owners: BTreeMap<TopicIdPartition, Vec<usize>> = BTreeMap::new();
         for (position, (_, member)) in members.iter().enumerate() {
             for partition in &member.target {
                 owners.entry(*partition).or_default().push(position);
@@ -156,7 +157,7 @@ impl ConsumerGroup {
     fn assign(&mut self, step: &mut Step<'_>) -> Result<(), Rejection> {
         // Ordering static members by instance id keeps their ranges across restarts.
         let mut members: Vec<(&Id, &Member)> = self.roster.members.iter().collect();
-        members.stable_sort_by_key(|(_, member)| {
+        members.sort_by_key(|(_, member)| {
             (
                 member.metadata.instance_id.is_none(),
                 &member.metadata.instance_id,

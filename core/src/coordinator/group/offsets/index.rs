@@ -1,15 +1,17 @@
 //! Finds the groups with offsets of a topic, so that its deletion costs nothing for the others.
 
-use std::ops::Bound;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use super::{Id, Offsets};
-use crate::sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(in crate::coordinator::group) struct TopicIndex {
-    groups: SortedMap<Id, SortedSet<Id>>,
+    groups: BTreeMap<Id, BTreeSet<Id>>,
     /// The deleted topics with groups left to visit, and the last group that was.
-    deletions: SortedMap<Id, Bound<Id>>,
+    deletions: BTreeMap<Id, Bound<Id>>,
 }
 
 impl TopicIndex {

@@ -1,5 +1,7 @@
 //! The offsets that a cluster link copies from its source. They yield to anything that the group does here.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     CommittedOffset, Offsets,
     commit::{Entry, commit_error, metadata, store},
@@ -17,7 +19,6 @@ use crate::{
             linking::{OffsetConflict, OffsetConflicts, Sighting, Sightings, SyncStamp},
         },
     },
-    sorted::{SortedMap, SortedSet},
 };
 
 /// Stands for a gap between two commits that no syncer has measured.
@@ -93,19 +94,19 @@ fn sightings(
     stamp: SyncStamp,
     request: &OffsetCommitRequestData,
     entries: &[Entry<'_>],
-) -> SortedMap<Uuid, Option<Sighting>> {
-    let mut moved = SortedSet::new();
+) -> BTreeMap<Uuid, Option<Sighting>> {
+    let mut moved = BTreeSet::new();
     for (topic, row) in entries {
         let old = offsets.get(topic.name().as_str(), row.partition_index);
         if old.is_none_or(|old| old.offset != row.committed_offset) {
             moved.insert(topic.id());
         }
     }
-    let mut sightings = SortedMap::new();
+    let mut sightings = BTreeMap::new();
     for (topic_id, seen) in request.payload::<Sightings>().unwrap_or_default().0 {
         let topic = step.image.topic_by_id(topic_id);
         let partitions = topic.and_then(|topic| offsets.topics.get(topic.name().as_str()));
-        let latest = (partitions.into_iter().flat_map(SortedMap::values))
+        let latest = (partitions.into_iter().flat_map(BTreeMap::values))
             .filter(|offset| offset.topic_id == topic_id)
             .max_by_key(|offset| offset.stamp());
         // The offsets of one reading may take several requests.

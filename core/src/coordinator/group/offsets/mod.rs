@@ -18,6 +18,8 @@ pub(super) use self::{
     removal::{delete, expiry},
     txn_commit::txn_commit,
 };
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     Id,
     records::{CommittedOffset, Key},
@@ -27,16 +29,15 @@ use crate::{
     controller::image::MetadataImage,
     ids::{Offset, TopicName, TopicPartition, Uuid},
     replay_check::StoredState,
-    sorted::{SortedMap, SortedSet},
 };
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Offsets {
-    topics: SortedMap<Id, SortedMap<i32, CommittedOffset>>,
+    topics: BTreeMap<Id, BTreeMap<i32, CommittedOffset>>,
     /// The commits of open transactions by partition, in log order.
-    pending: SortedMap<(Id, i32), Vec<pending::PendingOffset>>,
+    pending: BTreeMap<(Id, i32), Vec<pending::PendingOffset>>,
     /// The topics that may have been added or removed since [`TopicIndex::update`].
-    changed_topics: SortedSet<Id>,
+    changed_topics: BTreeSet<Id>,
     len: usize,
     bytes: usize,
 }

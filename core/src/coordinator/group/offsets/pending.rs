@@ -2,6 +2,8 @@
 //!
 //! Of two commits for a partition the later record wins, whichever marker comes last: compaction keeps that one too.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Offsets;
 use crate::{
     batch::Marker,
@@ -10,11 +12,10 @@ use crate::{
         records::{CommittedOffset, Key},
         step::Step,
     },
-    sorted::{SortedMap, SortedSet},
 };
 
 /// The groups in which each producer has pending offsets.
-pub(in crate::coordinator::group) type OpenTransactions = SortedMap<i64, SortedSet<Id>>;
+pub(in crate::coordinator::group) type OpenTransactions = BTreeMap<i64, BTreeSet<Id>>;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PendingOffset {

@@ -1,12 +1,11 @@
 //! The record of a classic group.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 
 use super::{Decoded, Reader, Value, Writer};
-use crate::{
-    coordinator::group::{ENTRY_BYTES, Id},
-    sorted::{SortedMap, SortedSet},
-};
+use crate::coordinator::group::{ENTRY_BYTES, Id};
 
 /// A member's protocol names with their metadata, most preferred first and without duplicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,7 +13,7 @@ pub(crate) struct Protocols(pub(super) Vec<(Id, Bytes)>);
 
 impl FromIterator<(Id, Bytes)> for Protocols {
     fn from_iter<I: IntoIterator<Item = (Id, Bytes)>>(protocols: I) -> Self {
-        let mut seen = SortedSet::new();
+        let mut seen = BTreeSet::new();
         Self(
             protocols
                 .into_iter()
@@ -75,7 +74,7 @@ pub(crate) struct GroupMetadata {
     /// A group that is stored with members but without a leader must rebalance.
     pub(crate) leader: Option<Id>,
     pub(crate) state_timestamp: i64,
-    pub(crate) members: SortedMap<Id, ClassicMember>,
+    pub(crate) members: BTreeMap<Id, ClassicMember>,
 }
 
 impl Value for GroupMetadata {
@@ -107,7 +106,7 @@ impl Value for GroupMetadata {
             protocol: reader.nullable_id()?,
             leader: reader.nullable_id()?,
             state_timestamp: if version >= 2 { reader.i64()? } else { -1 },
-            members: SortedMap::new(),
+            members: BTreeMap::new(),
         };
         let protocol = group.protocol.clone().unwrap_or_default();
         group.members = reader.array(|reader| {

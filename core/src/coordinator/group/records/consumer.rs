@@ -1,5 +1,7 @@
 //! The records of a KIP-848 group.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 
 use super::{Decoded, Protocols, Reader, Value, Writer};
@@ -9,16 +11,15 @@ use crate::{
         shard::CorruptRecord,
     },
     ids::{TopicIdPartition, Uuid},
-    sorted::{SortedMap, SortedSet},
 };
 
 /// As a record, `ConsumerGroupTargetAssignmentMemberValue`.
-pub(crate) type Partitions = SortedSet<TopicIdPartition>;
+pub(crate) type Partitions = BTreeSet<TopicIdPartition>;
 
 pub(crate) fn by_topic<'set>(
     partitions: impl IntoIterator<Item = &'set TopicIdPartition>,
-) -> SortedMap<Uuid, Vec<i32>> {
-    let mut topics: SortedMap<Uuid, Vec<i32>> = SortedMap::new();
+) -> BTreeMap<Uuid, Vec<i32>> {
+    let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
     for key in partitions {
         topics.entry(key.topic_id).or_default().push(key.partition);
     }
@@ -116,7 +117,7 @@ pub(crate) struct MemberMetadata {
     pub(crate) rack_id: Option<Id>,
     pub(crate) client_id: Id,
     pub(crate) client_host: Id,
-    pub(crate) topics: SortedSet<Id>,
+    pub(crate) topics: BTreeSet<Id>,
     /// Empty if there is none.
     pub(crate) regex: Id,
     pub(crate) rebalance_timeout_ms: i32,
@@ -211,8 +212,8 @@ pub(crate) struct CurrentAssignment {
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     /// Each partition with the epoch in which the member received it.
-    pub(crate) assigned: SortedMap<TopicIdPartition, i32>,
-    pub(crate) revoking: SortedMap<TopicIdPartition, i32>,
+    pub(crate) assigned: BTreeMap<TopicIdPartition, i32>,
+    pub(crate) revoking: BTreeMap<TopicIdPartition, i32>,
 }
 
 impl CurrentAssignment {
@@ -282,7 +283,7 @@ impl Value for CurrentAssignment {
 /// `ConsumerGroupRegularExpressionValue`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ResolvedRegex {
-    pub(crate) topics: SortedSet<Id>,
+    pub(crate) topics: BTreeSet<Id>,
     /// Kafka's metadata offset. Written as 0: a regex is resolved again after every load.
     pub(crate) version: i64,
     pub(crate) timestamp: i64,

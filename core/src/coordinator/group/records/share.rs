@@ -1,12 +1,13 @@
 //! The records of a share group. Its assignment is not stored: members own nothing, so a new coordinator computes another.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 
 use super::{Decoded, Reader, Value, Writer};
 use crate::{
     coordinator::group::{ENTRY_BYTES, Id},
     ids::Uuid,
-    sorted::{SortedMap, SortedSet},
 };
 
 /// `ShareGroupMetadataValue`.
@@ -36,7 +37,7 @@ pub(crate) struct ShareMember {
     pub(crate) rack_id: Option<Id>,
     pub(crate) client_id: Id,
     pub(crate) client_host: Id,
-    pub(crate) topics: SortedSet<Id>,
+    pub(crate) topics: BTreeSet<Id>,
 }
 
 impl ShareMember {
@@ -78,12 +79,12 @@ impl Value for ShareMember {
 pub(crate) struct StateTopic {
     pub(crate) name: Id,
     /// The partitions that are known to have state. Only these are assigned.
-    pub(crate) initialized: SortedSet<i32>,
+    pub(crate) initialized: BTreeSet<i32>,
     pub(crate) is_deleting: bool,
 }
 
 /// `ShareGroupStatePartitionMetadataValue`.
-pub(crate) type StateTopics = SortedMap<Uuid, StateTopic>;
+pub(crate) type StateTopics = BTreeMap<Uuid, StateTopic>;
 
 impl Value for StateTopics {
     fn encode(&self) -> Bytes {
@@ -116,7 +117,7 @@ impl Value for StateTopics {
             reader.array::<(), ()>(|reader| {
                 let (id, name) = (Uuid(reader.fixed()?), reader.id()?);
                 let mut initialized = if is_deleting {
-                    SortedSet::new()
+                    BTreeSet::new()
                 } else {
                     reader.array(Reader::i32)?
                 };

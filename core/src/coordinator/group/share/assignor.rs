@@ -1,10 +1,8 @@
 //! The `simple` assignor: every partition has the same number of members, and every member at least one partition.
 
-use crate::{
-    coordinator::group::records::Partitions,
-    ids::TopicIdPartition,
-    sorted::{SortedMap, SortedSet},
-};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{coordinator::group::records::Partitions, ids::TopicIdPartition};
 
 /// Assigns `partitions` to members that all subscribe to them. Takes each member's previous partitions, and returns its new ones.
 pub(super) fn assign(partitions: &[TopicIdPartition], previous: &[&Partitions]) -> Vec<Partitions> {
@@ -14,7 +12,7 @@ pub(super) fn assign(partitions: &[TopicIdPartition], previous: &[&Partitions]) 
     }
     let sharing = previous.len().div_ceil(partitions.len());
     let quota = partitions.len() * sharing / previous.len();
-    let mut vacancies: SortedMap<TopicIdPartition, usize> =
+    let mut vacancies: BTreeMap<TopicIdPartition, usize> =
         partitions.iter().map(|it| (*it, sharing)).collect();
     let bounds = vacancies.first_key_value().zip(vacancies.last_key_value());
     let bounds = bounds
@@ -31,7 +29,7 @@ pub(super) fn assign(partitions: &[TopicIdPartition], previous: &[&Partitions]) 
             }
         }
     }
-    let mut by_load: SortedSet<(usize, usize)> =
+    let mut by_load: BTreeSet<(usize, usize)> =
         assigned.iter().map(Partitions::len).zip(0..).collect();
     for (partition, vacant) in vacancies {
         for _ in 0..vacant {
@@ -78,7 +76,7 @@ mod tests {
                 );
                 let held: Vec<&TopicIdPartition> = current.iter().flatten().collect();
                 // Of two members that have shared a partition, only one can keep it.
-                if sharing == 1 && held.len() == SortedSet::from_iter(&held).len() {
+                if sharing == 1 && held.len() == BTreeSet::from_iter(&held).len() {
                     for (before, after) in current.iter().zip(&next) {
                         let kept = before.len() - before.difference(after).count();
                         assert!(kept >= before.len().min(least));

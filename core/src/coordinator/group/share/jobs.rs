@@ -3,6 +3,8 @@
 //! A topic is recorded before its state is created, and forgotten after its state is deleted, so no failover leaves state behind.
 //! A group runs one such job at a time.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::ShareGroup;
 use crate::{
     controller::image::TopicImage,
@@ -19,7 +21,6 @@ use crate::{
     ids::{Offset, TopicIdPartition, Uuid},
     protocol::ErrorCode,
     share::{StateOp, UNSET},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -28,7 +29,7 @@ const PARTITION_BYTES: usize = 128;
 /// The pause after a job has failed.
 const RETRY_MS: u64 = 1_000;
 
-pub(super) type Outcomes = SortedMap<TopicIdPartition, StateOutcome>;
+pub(super) type Outcomes = BTreeMap<TopicIdPartition, StateOutcome>;
 
 /// Operations on a group's share partitions. The shard gets their outcomes all at once.
 #[derive(Debug)]
@@ -48,7 +49,7 @@ pub(super) enum Purpose {
     /// Reads the start offsets for the group at this position of a response.
     Summarize(usize),
     /// Reads the end offsets for that group. Has each partition's start offset plus its complete records.
-    ListEnds(usize, SortedMap<TopicIdPartition, Offset>),
+    ListEnds(usize, BTreeMap<TopicIdPartition, Offset>),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -70,7 +71,7 @@ pub(super) struct Jobs {
     /// The topics version at which all subscribed partitions had state.
     checked: Option<u64>,
     /// Each topic's partition count when this coordinator recorded the topic.
-    first_counts: SortedMap<Uuid, i32>,
+    first_counts: BTreeMap<Uuid, i32>,
 }
 
 impl Jobs {
@@ -196,7 +197,7 @@ impl Jobs {
         &mut self,
         step: &mut Step<'_>,
         state_epoch: i32,
-        starts: SortedMap<TopicIdPartition, Offset>,
+        starts: BTreeMap<TopicIdPartition, Offset>,
         token: Option<ReplyToken>,
     ) {
         let before = self.topics.len();
@@ -234,14 +235,14 @@ impl Jobs {
     fn check_room(
         &self,
         step: &mut Step<'_>,
-        starts: &SortedMap<TopicIdPartition, Offset>,
+        starts: &BTreeMap<TopicIdPartition, Offset>,
     ) -> Result<(), Rejection> {
         let new = starts
             .keys()
             .filter(|partition| !self.is_initialized(**partition))
             .count();
         step.check_room(new * PARTITION_BYTES)?;
-        let ids: SortedSet<Uuid> = starts
+        let ids: BTreeSet<Uuid> = starts
             .keys()
             .map(|TopicIdPartition { topic_id: id, .. }| *id)
             .chain(self.topic_ids())
@@ -257,7 +258,7 @@ impl Jobs {
     fn delete(
         &mut self,
         step: &mut Step<'_>,
-        ids: &SortedSet<Uuid>,
+        ids: &BTreeSet<Uuid>,
         purpose: Purpose,
         token: Option<ReplyToken>,
     ) -> bool {
@@ -267,7 +268,7 @@ impl Jobs {
             .iter_mut()
             .filter(|(id, topic)| topic.is_deleting || ids.contains(id))
         {
-            (topic.is_deleting, topic.initialized) = (true, SortedSet::new());
+            (topic.is_deleting, topic.initialized) = (true, BTreeSet::new());
             let partitions = step
                 .image
                 .topic_by_id(*id)
@@ -284,7 +285,7 @@ impl Jobs {
     }
 
     fn resume_deletion(&mut self, step: &mut Step<'_>) -> bool {
-        self.delete(step, &SortedSet::new(), Purpose::DeleteTopics, None)
+        self.delete(step, &BTreeSet::new(), Purpose::DeleteTopics, None)
     }
 }
 
@@ -311,7 +312,7 @@ impl ShareGroup {
         let missing = topics
             .flat_map(|topic| partitions_of(topic))
             .filter(|partition| !jobs.is_initialized(*partition));
-        let starts: SortedMap<TopicIdPartition, Offset> = missing
+        let starts: BTreeMap<TopicIdPartition, Offset> = missing
             .map(|partition| (partition, jobs.initial_start(partition)))
             .collect();
         if starts.is_empty() {
@@ -341,7 +342,7 @@ impl ShareGroup {
     pub(super) fn alter_offsets(
         &mut self,
         step: &mut Step<'_>,
-        starts: SortedMap<TopicIdPartition, Offset>,
+        starts: BTreeMap<TopicIdPartition, Offset>,
         token: ReplyToken,
     ) -> Result<(), Rejection> {
         self.check_idle(step)?;
@@ -361,7 +362,7 @@ impl ShareGroup {
     pub(super) fn delete_offsets(
         &mut self,
         step: &mut Step<'_>,
-        topics: &SortedSet<Uuid>,
+        topics: &BTreeSet<Uuid>,
         token: ReplyToken,
     ) {
         self.jobs
@@ -389,7 +390,7 @@ impl ShareGroup {
         outcomes: &Outcomes,
     ) {
         let jobs = &mut self.jobs;
-        let failed: SortedMap<Uuid, ErrorCode> = outcomes
+        let failed: BTreeMap<Uuid, ErrorCode> = outcomes
             .iter()
             .filter_map(|(TopicIdPartition { topic_id: id, .. }, outcome)| {
                 Some((*id, *outcome.as_ref().err()?))

@@ -15,6 +15,8 @@ pub(super) mod offsets;
 mod pending;
 
 pub(crate) use self::jobs::StateJob;
+use std::collections::BTreeMap;
+
 use self::jobs::{Jobs, Purpose};
 pub(super) use self::pending::PendingResponses;
 use super::{
@@ -43,7 +45,6 @@ use crate::{
         },
     },
     share::is_valid_member_id,
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -56,7 +57,7 @@ const PENDING_INTERVAL_MS: i32 = 100;
 #[derive(Debug, Default)]
 pub(super) struct ShareRecords {
     pub(super) epoch: Option<ShareEpoch>,
-    pub(super) members: SortedMap<Id, ShareMember>,
+    pub(super) members: BTreeMap<Id, ShareMember>,
     pub(super) topics: Option<StateTopics>,
 }
 
@@ -78,7 +79,7 @@ struct Member {
 #[derive(Debug)]
 pub(super) struct ShareGroup {
     epoch: i32,
-    members: SortedMap<Id, Member>,
+    members: BTreeMap<Id, Member>,
     subscribed: Counts<Id>,
     subscriptions: Subscriptions,
     member_bytes: usize,
@@ -92,7 +93,7 @@ impl Default for ShareGroup {
     fn default() -> Self {
         Self {
             epoch: 1,
-            members: SortedMap::new(),
+            members: BTreeMap::new(),
             subscribed: Counts::default(),
             subscriptions: Subscriptions::default(),
             member_bytes: 0,

@@ -3,6 +3,8 @@
 //! Each builds the response of a success, and starts the jobs whose outcomes complete it. They check the ACLs of topics
 //! themselves, since a request need not name its topics.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Purpose, ShareGroup, StateJob};
 use crate::{
     acl::{Operation, Resource},
@@ -37,7 +39,6 @@ use crate::{
         },
     },
     share::{RESET, StateOp, UNSET},
-    sorted::{SortedMap, SortedSet},
 };
 
 pub(super) const NO_LAG: i64 = -1;
@@ -97,7 +98,7 @@ pub(in crate::coordinator::group) fn describe(
                 .iter()
                 .map(|it| TopicIdPartition::new(Uuid::from(topic.topic_id), it.partition_index))
         });
-        let stored: SortedSet<_> = named
+        let stored: BTreeSet<_> = named
             .filter(|partition| group.is_some_and(|group| group.jobs.is_initialized(*partition)))
             .collect();
         if !stored.is_empty() {
@@ -172,7 +173,7 @@ pub(in crate::coordinator::group) fn alter(
     caller: &Caller<'_>,
     request: &AlterShareGroupOffsetsRequestData,
 ) -> AlterShareGroupOffsetsResponseData {
-    let mut starts = SortedMap::new();
+    let mut starts = BTreeMap::new();
     let topics = request.topics.iter().map(|topic| {
         let id = resolve(
             step.image,
@@ -241,7 +242,7 @@ pub(in crate::coordinator::group) fn delete(
 ) -> DeleteShareGroupOffsetsResponseData {
     let delete = |group: &mut ShareGroup, step: &mut Step<'_>| {
         group.check_idle(step)?;
-        let mut ids = SortedSet::new();
+        let mut ids = BTreeSet::new();
         let topics = request.topics.iter().map(|topic| {
             let id = resolve(
                 step.image,

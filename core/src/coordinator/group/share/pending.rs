@@ -1,5 +1,7 @@
 //! Responses that wait for the share coordinators, and how the outcomes of jobs complete them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     Purpose, StateJob,
     jobs::Outcomes,
@@ -16,7 +18,6 @@ use crate::{
         messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup,
     },
     share::{StateOp, UNSET},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -35,9 +36,9 @@ struct Pending {
 
 #[derive(Debug, Default)]
 pub(crate) struct PendingResponses {
-    waiting: SortedMap<ReplyToken, Pending>,
+    waiting: BTreeMap<ReplyToken, Pending>,
     /// Of those that have not been sent. An expired response still counts until its jobs end.
-    deadlines: SortedSet<(Instant, ReplyToken)>,
+    deadlines: BTreeSet<(Instant, ReplyToken)>,
     entries: usize,
 }
 
@@ -253,8 +254,8 @@ fn complete(
 fn add_start_offsets(
     group: &mut DescribeShareGroupOffsetsResponseGroup,
     outcomes: &Outcomes,
-) -> SortedMap<TopicIdPartition, i64> {
-    let mut done = SortedMap::new();
+) -> BTreeMap<TopicIdPartition, i64> {
+    let mut done = BTreeMap::new();
     for topic in &mut group.topics {
         for partition in &mut topic.partitions {
             let id = TopicIdPartition::new(Uuid::from(topic.topic_id), partition.partition_index);

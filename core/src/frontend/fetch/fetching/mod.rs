@@ -3,7 +3,7 @@
 mod long_poll;
 mod room;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use self::room::Usage;
 pub(super) use self::room::{Room, Turn};
@@ -18,7 +18,6 @@ use crate::{
         ByteRateLimiter, FetchContext, FetchGrant, FetchSessions, FollowerFetch, Partition,
         PartitionState, RateLimit, Reader, SlotId, Tiers,
     },
-    sorted::SortedMap,
     storage::Part,
     time::Instant,
 };
@@ -100,7 +99,7 @@ pub(super) struct Fetching {
     pub(super) context: FetchContext<Key, FetchPartition>,
     pub(super) entries: Vec<PartitionFetch>,
     /// Positions in `entries`; built on the first partition update while the request is parked.
-    by_slot: SortedMap<SlotId, usize>,
+    by_slot: BTreeMap<SlotId, usize>,
     pub(super) deadline: Instant,
     /// The long poll has ended, so the response is sent regardless of `min_bytes`.
     pub(super) last_round: bool,
@@ -135,7 +134,7 @@ impl Fetching {
             sender,
             context,
             entries: Vec::new(),
-            by_slot: SortedMap::new(),
+            by_slot: BTreeMap::new(),
             deadline,
             last_round,
             is_position_recorded: false,

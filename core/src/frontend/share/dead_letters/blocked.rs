@@ -1,5 +1,7 @@
 //! Reports the share partitions whose letters keep failing: each in the log, and one as the broker's condition.
 
+use std::collections::BTreeMap;
+
 use super::Table;
 use crate::{
     cluster::Source,
@@ -7,12 +9,11 @@ use crate::{
     event::Event,
     frontend::Services,
     protocol::health::{Condition, ConditionKind},
-    sorted::SortedMap,
 };
 
 /// The message of each such share partition.
 #[derive(Debug, Default)]
-pub(super) struct Blocked(SortedMap<u64, String>);
+pub(super) struct Blocked(BTreeMap<u64, String>);
 
 impl Blocked {
     pub(super) fn insert(

@@ -69,8 +69,8 @@ impl Destination {
                 "topic {name} does not exist; create it with {ENABLE}=true"
             ));
         };
-        let configs = cluster.configs_of(name);
-        if configs.get(topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE) != Some(true) {
+        let config = cluster.topic_config(name);
+        if !config.accepts_dead_letters {
             return Err(format!("topic {name} needs {ENABLE}=true"));
         }
         let index = key.partition.partition % topic.partition_count().max(1);
@@ -78,12 +78,10 @@ impl Destination {
             .partition(index)
             .map(|it| it.leader)
             .filter(|it| *it != NO_LEADER);
-        let limit = configs.get(topic_keys::MAX_MESSAGE_BYTES);
-        let limit = limit.and_then(|bytes| usize::try_from(bytes).ok());
         Ok(Self {
             partition: TopicIdPartition::new(topic.id(), index),
             leader: leader.ok_or_else(|| format!("{name}-{index} has no leader"))?,
-            bytes_max: limit.unwrap_or(usize::MAX).min(LETTER_BYTES_MAX),
+            bytes_max: (config.max_message_bytes as usize).min(LETTER_BYTES_MAX),
             copies_records: is_set(group, DEAD_LETTER_COPY),
         })
     }

@@ -13,7 +13,10 @@ mod blocked;
 mod destination;
 mod letters;
 
-use std::{collections::VecDeque, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Range,
+};
 
 use self::{
     blocked::Blocked,
@@ -34,7 +37,6 @@ use crate::{
     planted::{Planted, PlantedSet},
     protocol::{ErrorCode, ResponseBody, messages::CreatableTopic},
     replication::{SlotId, Tiers},
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -65,11 +67,11 @@ enum Completion {
 /// All collections hold the ids of share partitions.
 #[derive(Debug, Default)]
 pub(crate) struct DeadLetters {
-    jobs: SortedMap<u64, Job>,
+    jobs: BTreeMap<u64, Job>,
     queued: VecDeque<u64>,
     /// An entry outlives its share partition, as the buffer does.
-    active: SortedSet<u64>,
-    backing_off: SortedSet<(Instant, u64)>,
+    active: BTreeSet<u64>,
+    backing_off: BTreeSet<(Instant, u64)>,
     completions: VecDeque<(u64, Completion)>,
     calls: VecDeque<BrokerCall>,
     missing_topics: Vec<CreatableTopic>,

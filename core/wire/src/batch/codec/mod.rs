@@ -7,7 +7,7 @@ mod lz4;
 mod snappy;
 mod zstandard;
 
-use std::{fmt, io::Read, panic::AssertUnwindSafe};
+use std::{fmt, io::Read};
 
 use bytes::Bytes;
 
@@ -166,8 +166,7 @@ impl Framing {
 #[derive(Default)]
 pub(super) struct Decompressor {
     out: Vec<u8>,
-    /// It can hold an `io::Error`, and is reset before each use. The types that contain it were released as unwind safe.
-    gzip: AssertUnwindSafe<Option<gzip::Decoder<Bytes>>>,
+    gzip: Option<gzip::Decoder<Bytes>>,
     lz4_block: Vec<u8>,
     zstd: Option<zstandard::Context>,
 }

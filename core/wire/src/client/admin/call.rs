@@ -2,11 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::describe::{BrokersStatus, QuorumStatus};
+use super::{
+    BrokersStatus, GroupDescription, GroupListing, QuorumStatus, RawRequest, RawResponse,
+    ShareOffset,
+};
 use crate::{
-    client::{Cluster, ListedOffset, OffsetSpec},
+    client::{Cluster, ListedOffset, OffsetSpec, RequestError},
     ids::{NodeId, Offset, TopicName, TopicPartition, Uuid},
-    protocol::ErrorCode,
+    protocol::{
+        ErrorCode, VersionRange,
+        balancing::{BalanceCommand, BalanceReport},
+    },
 };
 
 /// The caller's handle of a call.
@@ -107,6 +113,60 @@ pub enum AdminCall {
         /// The offset to look up in each partition.
         specs: BTreeMap<TopicPartition, OffsetSpec>,
     },
+    /// Lists the groups of all coordinators.
+    ListGroups,
+    /// Describes a classic or KIP-848 group. Fails with GROUP_ID_NOT_FOUND if there is none.
+    DescribeGroup {
+        /// The group id.
+        group: String,
+    },
+    /// Fetches all committed offsets of a group.
+    FetchOffsets {
+        /// The group id.
+        group: String,
+    },
+    /// Sets committed offsets of a group that has no members.
+    CommitOffsets {
+        /// The group id.
+        group: String,
+        /// The new offsets.
+        offsets: BTreeMap<TopicPartition, Offset>,
+    },
+    /// Deletes a group that has no members, with its offsets.
+    DeleteGroup {
+        /// The group id.
+        group: String,
+    },
+    /// Describes a share group. Fails with GROUP_ID_NOT_FOUND if there is none.
+    DescribeShareGroup {
+        /// The group id.
+        group: String,
+    },
+    /// Fetches all start offsets of a share group.
+    FetchShareOffsets {
+        /// The group id.
+        group: String,
+    },
+    /// Sets start offsets of a share group that has no members.
+    AlterShareOffsets {
+        /// The group id.
+        group: String,
+        /// The new start offsets.
+        offsets: BTreeMap<TopicPartition, Offset>,
+    },
+    /// Sends a command to the controller's balancer.
+    Balance(BalanceCommand),
+    /// Fetches the feature levels from every live broker.
+    DescribeFeatures,
+    /// Raises finalized feature levels.
+    UpdateFeatures {
+        /// The new level of each feature.
+        levels: BTreeMap<String, i16>,
+        /// Only checks whether the update would succeed.
+        validate_only: bool,
+    },
+    /// Sends any request. It is repeated only if its response is lost.
+    Raw(RawRequest),
 }
 
 /// An error returned by a broker.
@@ -195,24 +255,35 @@ pub enum AdminResult {
     RecordsDeleted(BTreeMap<TopicPartition, Result<Offset, ErrorCode>>),
     /// The result of `ListOffsets`.
     Offsets(BTreeMap<TopicPartition, ListedOffset>),
+    /// The result of `ListGroups`, by group id.
+    Groups(BTreeMap<String, GroupListing>),
+    /// The result of `DescribeGroup` and `DescribeShareGroup`.
+    Group(GroupDescription),
+    /// The result of `FetchOffsets`.
+    CommittedOffsets(BTreeMap<TopicPartition, Offset>),
+    /// The result of `CommitOffsets` and `AlterShareOffsets`: the error code of each partition.
+    Committed(BTreeMap<TopicPartition, ErrorCode>),
+    /// The result of `FetchShareOffsets`.
+    ShareOffsets(BTreeMap<TopicPartition, ShareOffset>),
+    /// The result of `Balance`.
+    Balance(BalanceReport),
+    /// The result of `DescribeFeatures`.
+    Features(BTreeMap<NodeId, BrokerFeatures>),
+    /// The result of `DeleteGroup` and `UpdateFeatures`.
+    Done,
+    /// The result of `Raw`.
+    Raw(RawResponse),
 }
 
-/// Why a call failed without a result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AdminError {
-    /// `default.api.timeout.ms` passed; with the last error of a broker, if there was one.
-    #[error("timed out (last error: {0})")]
-    TimedOut(ErrorCode),
-    /// `default.api.timeout.ms` passed with a request in flight. A mutation may still be applied: brokers hold it until there is a
-    /// controller.
-    #[error("the request was sent, but timed out without a response")]
-    Unanswered,
-    /// The broker supports no version of the API that can express the call.
-    #[error("the broker does not support {0}")]
-    Unsupported(crate::protocol::ApiKey),
-    /// A name is too long for the wire.
-    #[error("cannot encode the request: a name or value exceeds 32767 bytes")]
-    Unencodable,
+/// The feature levels that one broker reports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrokerFeatures {
+    /// The levels that the broker's release supports.
+    pub supported: BTreeMap<String, VersionRange>,
+    /// The levels in effect in the cluster.
+    pub finalized: BTreeMap<String, i16>,
+    /// The version of `finalized`: the broker with the highest has the newest view.
+    pub epoch: i64,
 }
 
 /// The completion of a call.
@@ -221,8 +292,8 @@ pub struct AdminEvent {
     /// The completed call.
     pub id: CallId,
     /// The call's result.
-    pub result: Result<AdminResult, AdminError>,
-    /// The number of retries of requests that may already have been applied. If nonzero, "already exists" or "does not exist" may
-    /// stem from an earlier attempt.
+    pub result: Result<AdminResult, RequestError>,
+    /// The number of attempts with an unknown outcome. If there were any, the call may take effect despite an error, and "already
+    /// exists" or "does not exist" may stem from an earlier attempt.
     pub repeats: u32,
 }

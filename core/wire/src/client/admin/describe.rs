@@ -15,7 +15,6 @@ use crate::{
         },
         private::{Carrier, ReleaseQuery},
     },
-    sorted::StableSort,
     time::Timestamp,
 };
 
@@ -102,7 +101,7 @@ pub(super) fn brokers(response: DescribeClusterResponseData, version: i16) -> Un
             })
         });
         let mut brokers: Vec<_> = brokers.collect();
-        brokers.stable_sort_by_key(|broker| broker.id);
+        brokers.sort_by_key(|broker| broker.id);
         BrokersStatus {
             cluster_id: response.cluster_id.to_string(),
             brokers,

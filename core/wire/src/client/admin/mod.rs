@@ -1,30 +1,36 @@
-//! The admin client: topics, configs, offsets and the cluster.
+//! The admin client: topics, configs, offsets, groups, feature levels and the cluster.
 //!
 //! A call is split into units (a topic, partition or resource), each routed to a broker. Units for the same broker share a
-//! request. Each unit is retried on transient and routing errors until the call times out.
+//! request. Each unit is retried on transient and routing errors until the call times out. A call that cannot be split
+//! is retried as a [`whole`].
 //!
 //! A read that any broker can serve is hedged to another broker if the first is slow. A mutation is never hedged.
 
 mod call;
 mod describe;
+mod groups;
+mod raw;
 mod requests;
 mod responses;
+mod whole;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use self::call::{
-    AdminCall, AdminError, AdminEvent, AdminResult, ApiError, CallId, ConfigChange, ConfigEntry,
-    ConfigResource, CreatedTopic, NewTopic,
+    AdminCall, AdminEvent, AdminResult, ApiError, BrokerFeatures, CallId, ConfigChange,
+    ConfigEntry, ConfigResource, CreatedTopic, NewTopic,
 };
 pub use self::describe::{BrokerStatus, BrokersStatus, QuorumReplica, QuorumStatus};
+pub use self::groups::{GroupDescription, GroupListing, MemberDescription, ShareOffset};
+pub use self::raw::{RawRequest, RawResponse};
 use super::{
-    ClientConfig, ClientInput, ClientMachine, ClientOutput, Cluster,
-    network::{Network, Peer, Reply},
+    ClientConfig, ClientInput, ClientMachine, ClientOutput, Cluster, RequestError,
+    hedge::Hedge,
+    network::{Network, Peer},
 };
 use crate::{
     ids::{NodeId, TopicName, TopicPartition},
     protocol::{ApiKey, ErrorCode, health::HealthReport},
-    sorted::{SortedMap, SortedSet},
     time::{Instant, Now},
 };
 
@@ -35,6 +41,10 @@ enum Unit {
     Topic(TopicName),
     Partition(TopicPartition),
     Resource(ConfigResource),
+    /// A call whose brokers are not known yet.
+    Unrouted,
+    /// One broker's response to such a call.
+    Broker(NodeId),
 }
 
 /// The broker that can serve a unit.
@@ -47,36 +57,48 @@ enum Route {
 
 /// The context of an in-flight request.
 #[derive(Debug)]
+enum Tag {
+    Units(InFlightRequest),
+    FindCoordinator(CallId, Peer),
+    Whole(CallId, NodeId),
+}
+
+#[derive(Debug)]
 struct InFlightRequest {
     call: CallId,
     api: ApiKey,
-    units: SortedSet<Unit>,
+    units: BTreeSet<Unit>,
 }
 
 /// A call in progress.
 #[derive(Debug)]
 struct PendingCall {
     call: AdminCall,
-    left: SortedSet<Unit>,
-    in_flight: SortedSet<Unit>,
+    left: BTreeSet<Unit>,
+    in_flight: BTreeSet<Unit>,
     /// The brokers tried so far; cleared once all have been.
-    tried: SortedSet<Peer>,
+    tried: BTreeSet<Peer>,
     /// When to send a hedged request to another broker.
     hedge_at: Instant,
+    /// Paces the search for a group's coordinator.
+    lookup: Hedge,
+    /// ConsumerGroupDescribe is unsupported or did not find the group.
+    describes_classic: bool,
     result: AdminResult,
+    started: Instant,
     deadline: Instant,
     not_before: Instant,
     failures: u32,
     repeats: u32,
-    last_error: ErrorCode,
+    last_error: Option<ApiError>,
 }
 
 /// An admin client.
 #[derive(Debug)]
 pub struct Admin {
-    network: Network<InFlightRequest>,
+    network: Network<Tag>,
     timeout_ms: u64,
-    calls: SortedMap<CallId, PendingCall>,
+    calls: BTreeMap<CallId, PendingCall>,
     events: VecDeque<AdminEvent>,
     next_call: u64,
     needs_pump: bool,
@@ -95,7 +117,7 @@ impl Admin {
         Self {
             network: Network::new(client),
             timeout_ms,
-            calls: SortedMap::new(),
+            calls: BTreeMap::new(),
             events: VecDeque::new(),
             health: HealthReport::default(),
             next_call: 0,
@@ -115,18 +137,25 @@ impl Admin {
                 self.network.refresh.want(&partition.topic);
             }
         }
+        if matches!(call, AdminCall::ListGroups | AdminCall::DescribeFeatures) {
+            self.network.refresh.request();
+        }
+
         let open = PendingCall {
             result: empty_result(&call),
             call,
             left,
-            in_flight: SortedSet::new(),
-            tried: SortedSet::new(),
+            in_flight: BTreeSet::new(),
+            tried: BTreeSet::new(),
             hedge_at: Instant::NEVER,
+            lookup: Hedge::default(),
+            describes_classic: false,
+            started: self.now,
             deadline: self.now.plus_millis(self.timeout_ms),
             not_before: Instant::ORIGIN,
             failures: 0,
             repeats: 0,
-            last_error: ErrorCode::None,
+            last_error: None,
         };
         self.calls.insert(id, open);
         self.needs_pump = true;
@@ -164,26 +193,37 @@ impl Admin {
             return;
         }
         if now >= open.deadline {
-            let error = if open.in_flight.is_empty() {
-                AdminError::TimedOut(open.last_error)
-            } else {
-                AdminError::Unanswered
-            };
-            self.finish(id, Some(error));
+            self.finish(id, Some(RequestError::TimedOut(open.last_error.clone())));
             return;
         }
         if now >= open.hedge_at {
             self.send_hedged(now, id);
         }
-        self.send_remaining(now, id);
+        if let Err(error) = self.send_remaining(now, id) {
+            self.finish(id, Some(error));
+        }
     }
 
-    fn send_remaining(&mut self, now: Instant, id: CallId) {
-        let open = self.calls.get(&id);
-        let Some(open) = open.filter(|open| now >= open.not_before) else {
-            return;
+    fn send_remaining(&mut self, now: Instant, id: CallId) -> Result<(), RequestError> {
+        let is_due = |open: &&PendingCall| now >= open.not_before;
+        let open = self.calls.get(&id).filter(is_due);
+        if open.is_some_and(|open| open.left.contains(&Unit::Unrouted)) {
+            self.choose_brokers(id)?;
+        }
+        let Some(open) = self.calls.get(&id).filter(is_due) else {
+            return Ok(());
         };
-        let mut by_route: SortedMap<Route, SortedSet<Unit>> = SortedMap::new();
+        match open.left.first() {
+            Some(Unit::Unrouted) => return Ok(()),
+            // One broker at a time, so that a call that starts over has no request in flight.
+            Some(&Unit::Broker(broker)) if open.in_flight.is_empty() => {
+                return self.send_whole(id, broker);
+            }
+            Some(Unit::Broker(_)) => return Ok(()),
+            _ => {}
+        }
+
+        let mut by_route: BTreeMap<Route, BTreeSet<Unit>> = BTreeMap::new();
         let mut leaderless = false;
         for unit in &open.left {
             match route(&open.call, unit, &self.network.cluster) {
@@ -201,6 +241,7 @@ impl Admin {
                 self.send_units(now, id, peer, units);
             }
         }
+        Ok(())
     }
 
     /// Sends overdue reads to another broker as well.
@@ -210,7 +251,7 @@ impl Admin {
         };
         let cluster = &self.network.cluster;
         let is_for_any = |unit: &&Unit| route(&open.call, unit, cluster) == Some(Route::Any);
-        let units: SortedSet<Unit> = open.in_flight.iter().filter(is_for_any).cloned().collect();
+        let units: BTreeSet<Unit> = open.in_flight.iter().filter(is_for_any).cloned().collect();
         if units.is_empty() {
             return;
         }
@@ -277,12 +318,12 @@ impl Admin {
     fn on_lost(&mut self, tried: InFlightRequest) {
         if let Some(open) = self.calls.get_mut(&tried.call) {
             open.repeats = open.repeats.saturating_add(1);
-            open.last_error = ErrorCode::NetworkException;
+            open.last_error = Some(ErrorCode::NetworkException.into());
         }
         self.retry(tried.call, tried.units);
     }
 
-    fn finish(&mut self, id: CallId, error: Option<AdminError>) {
+    fn finish(&mut self, id: CallId, error: Option<RequestError>) {
         let Some(open) = self.calls.remove(&id) else {
             return;
         };
@@ -302,20 +343,21 @@ impl Admin {
         self.events.push_back(AdminEvent {
             id,
             result: error.map_or(Ok(open.result), Err),
-            repeats: open.repeats,
+            repeats: open
+                .repeats
+                .saturating_add((!open.in_flight.is_empty()).into()),
         });
     }
 
     fn take_replies(&mut self) {
-        while let Some(reply) = self.network.poll_reply() {
-            match reply {
-                Reply::Response {
-                    peer,
-                    tag,
-                    version,
-                    frame,
-                } => self.on_response(peer, tag, version, &frame),
-                Reply::Lost { tag, .. } => self.on_lost(tag),
+        while let Some((tag, response)) = self.network.poll_response() {
+            match (tag, response) {
+                (Tag::Units(request), Some(it)) => {
+                    self.on_response(it.peer, request, it.version, &it.frame)
+                }
+                (Tag::Units(request), None) => self.on_lost(request),
+                (Tag::FindCoordinator(id, peer), it) => self.on_coordinator(id, peer, it.as_ref()),
+                (Tag::Whole(id, broker), it) => self.on_whole_response(id, broker, it.as_ref()),
             }
         }
     }
@@ -343,15 +385,19 @@ impl ClientMachine for Admin {
             return Some(self.now);
         }
         let calls = self.calls.values();
+        let lookups = calls
+            .clone()
+            .filter_map(|open| open.lookup.deadline(self.now));
         calls
             .flat_map(|open| [open.deadline, open.not_before, open.hedge_at])
+            .chain(lookups)
             .filter(|at| *at > self.now)
             .chain(self.network.deadline(self.now))
             .min()
     }
 }
 
-fn units(call: &AdminCall) -> SortedSet<Unit> {
+fn units(call: &AdminCall) -> BTreeSet<Unit> {
     match call {
         AdminCall::CreateTopics { topics, .. } => topics
             .iter()
@@ -375,6 +421,7 @@ fn units(call: &AdminCall) -> SortedSet<Unit> {
         | AdminCall::DescribeCluster
         | AdminCall::DescribeBrokers
         | AdminCall::DescribeQuorum => [Unit::Whole].into(),
+        _ => [Unit::Unrouted].into(),
     }
 }
 
@@ -392,6 +439,10 @@ fn empty_result(call: &AdminCall) -> AdminResult {
         AdminCall::AlterConfigs { .. } => AdminResult::Altered(BTreeMap::new()),
         AdminCall::DeleteRecords { .. } => AdminResult::RecordsDeleted(BTreeMap::new()),
         AdminCall::ListOffsets { .. } => AdminResult::Offsets(BTreeMap::new()),
+        AdminCall::ListGroups => AdminResult::Groups(BTreeMap::new()),
+        AdminCall::DescribeFeatures => AdminResult::Features(BTreeMap::new()),
+        // One response replaces this.
+        _ => AdminResult::Done,
     }
 }
 
@@ -403,5 +454,6 @@ fn route(call: &AdminCall, unit: &Unit, cluster: &Cluster) -> Option<Route> {
         (_, Unit::Resource(ConfigResource::Broker(id))) => Some(Route::Broker(*id)),
         (AdminCall::AlterConfigs { .. }, _) | (_, Unit::Topic(_)) => Some(Route::Controller),
         (_, Unit::Resource(_) | Unit::Whole) => Some(Route::Any),
+        (_, Unit::Unrouted | Unit::Broker(_)) => None,
     }
 }

@@ -1,13 +1,13 @@
 //! Builds and sends the requests for admin calls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    Admin, AdminCall, AdminError, CallId, ConfigChange, ConfigResource, InFlightRequest, NewTopic,
-    Unit, describe,
+    Admin, AdminCall, CallId, ConfigChange, ConfigResource, InFlightRequest, NewTopic, Tag, Unit,
+    describe,
 };
 use crate::{
-    client::{OffsetSpec, network::Peer, offsets, request::wire},
+    client::{OffsetSpec, RequestError, network::Peer, offsets, request::wire},
     ids::{Offset, TopicName, TopicPartition},
     protocol::{
         ApiKey, ClientRequest, KafkaString,
@@ -20,7 +20,6 @@ use crate::{
             IncrementalAlterConfigsRequestData, MetadataRequestData, MetadataRequestTopic,
         },
     },
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -30,7 +29,7 @@ impl Admin {
         now: Instant,
         id: CallId,
         peer: Peer,
-        units: SortedSet<Unit>,
+        units: BTreeSet<Unit>,
     ) {
         let Some(open) = self.calls.get(&id) else {
             return;
@@ -101,13 +100,14 @@ impl Admin {
                 self.send_request(now, to, 0, |_| request);
             }
             AdminCall::ListOffsets { specs } => self.send_list_offsets(now, to, specs),
+            _ => unreachable!("other calls are sent as a whole"),
         }
     }
 
     fn send_list_offsets(
         &mut self,
         now: Instant,
-        to: (CallId, Peer, SortedSet<Unit>),
+        to: (CallId, Peer, BTreeSet<Unit>),
         mut specs: BTreeMap<TopicPartition, OffsetSpec>,
     ) {
         specs.retain(|partition, _| to.2.contains(&Unit::Partition(partition.clone())));
@@ -124,13 +124,13 @@ impl Admin {
     fn send_request<R: ClientRequest>(
         &mut self,
         now: Instant,
-        (id, peer, units): (CallId, Peer, SortedSet<Unit>),
+        (id, peer, units): (CallId, Peer, BTreeSet<Unit>),
         version_min: i16,
         request: impl FnOnce(i16) -> R,
     ) {
         let version = self.network.version(peer, R::API, i16::MAX);
         let Some(version) = version.filter(|version| *version >= version_min) else {
-            self.finish(id, Some(AdminError::Unsupported(R::API)));
+            self.finish(id, Some(RequestError::Unsupported(R::API)));
             return;
         };
         let Some(open) = self.calls.get_mut(&id) else {
@@ -150,25 +150,25 @@ impl Admin {
         let request = request(version);
         if self
             .network
-            .send(now, peer, version, &request, tag)
+            .send(now, peer, version, &request, Tag::Units(tag))
             .is_err()
         {
-            self.finish(id, Some(AdminError::Unencodable));
+            self.finish(id, Some(RequestError::Unencodable(R::API)));
         }
     }
 }
 
-fn topics(units: &SortedSet<Unit>) -> Vec<TopicName> {
+fn topics(units: &BTreeSet<Unit>) -> Vec<TopicName> {
     let topics = units.iter().filter_map(|unit| match unit {
         Unit::Topic(topic) => Some(topic.clone()),
-        Unit::Whole | Unit::Partition(_) | Unit::Resource(_) => None,
+        _ => None,
     });
     topics.collect()
 }
 
 fn create_topics(
     topics: &[NewTopic],
-    units: &SortedSet<Unit>,
+    units: &BTreeSet<Unit>,
     timeout_ms: i32,
     validate_only: bool,
 ) -> CreateTopicsRequestData {
@@ -210,7 +210,7 @@ fn create_topics(
 
 fn create_partitions(
     totals: &BTreeMap<TopicName, i32>,
-    units: &SortedSet<Unit>,
+    units: &BTreeSet<Unit>,
     timeout_ms: i32,
     validate_only: bool,
 ) -> CreatePartitionsRequestData {
@@ -273,7 +273,7 @@ fn resource_key(resource: &ConfigResource) -> (i8, KafkaString) {
     }
 }
 
-fn describe_configs(units: &SortedSet<Unit>) -> DescribeConfigsRequestData {
+fn describe_configs(units: &BTreeSet<Unit>) -> DescribeConfigsRequestData {
     let resources = units.iter().filter_map(|unit| {
         let Unit::Resource(resource) = unit else {
             return None;
@@ -294,7 +294,7 @@ fn describe_configs(units: &SortedSet<Unit>) -> DescribeConfigsRequestData {
 
 fn alter_configs(
     changes: &BTreeMap<ConfigResource, Vec<(String, ConfigChange)>>,
-    units: &SortedSet<Unit>,
+    units: &BTreeSet<Unit>,
     validate_only: bool,
 ) -> IncrementalAlterConfigsRequestData {
     let changes = changes
@@ -332,10 +332,10 @@ fn alter_configs(
 
 fn delete_records(
     before: &BTreeMap<TopicPartition, Offset>,
-    units: &SortedSet<Unit>,
+    units: &BTreeSet<Unit>,
     timeout_ms: i32,
 ) -> DeleteRecordsRequestData {
-    let mut topics: SortedMap<&str, DeleteRecordsTopic> = SortedMap::new();
+    let mut topics: BTreeMap<&str, DeleteRecordsTopic> = BTreeMap::new();
     for (partition, offset) in before {
         if !units.contains(&Unit::Partition(partition.clone())) {
             continue;

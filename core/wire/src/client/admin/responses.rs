@@ -1,5 +1,7 @@
 //! Turns admin responses into call results and retries.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::{
@@ -22,7 +24,6 @@ use crate::{
         },
         private::Carrier,
     },
-    sorted::{CollectMap, SortedSet},
 };
 
 /// The per-unit results of one response; the error code decides whether to retry.
@@ -90,7 +91,7 @@ impl Admin {
         let Some(open) = self.calls.get_mut(&request.call) else {
             return;
         };
-        let mut retry: SortedSet<Unit> = request.units;
+        let mut retry: BTreeSet<Unit> = request.units;
         // A hedged request to another broker may have completed first.
         retry.retain(|unit| open.in_flight.contains(unit) || open.left.contains(unit));
         let mut error = None;
@@ -113,7 +114,7 @@ impl Admin {
         }
         if !retry.is_empty() {
             // Units missing from the response are still unresolved.
-            open.last_error = error.unwrap_or(ErrorCode::UnknownServerError);
+            open.last_error = Some(error.unwrap_or(ErrorCode::UnknownServerError).into());
             self.retry(request.call, retry);
         }
         self.conclude(request.call);
@@ -288,7 +289,7 @@ fn cluster(response: DescribeClusterResponseData) -> UnitResults {
                     Address::new(broker.host.as_str(), port),
                 ))
             });
-            cluster.brokers = brokers.collect_map();
+            cluster.brokers = brokers.collect();
             let controller = NodeId(response.controller_id);
             cluster.controller = Some(controller).filter(|id| cluster.brokers.contains_key(id));
         }

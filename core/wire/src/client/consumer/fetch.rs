@@ -1,5 +1,7 @@
 //! Sends the consumer's Fetch requests and handles their responses.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 
 use super::{
@@ -21,7 +23,6 @@ use crate::{
         },
         private::HighWatermarkBound,
     },
-    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -43,10 +44,10 @@ impl Consumer {
     pub(super) fn fetch(&mut self, now: Instant) {
         // A fetch without the buffered partitions may be a long poll on idle ones, and would hold up the busy ones every time.
         let buffered = self.fetched.iter();
-        let draining: SortedSet<NodeId> = buffered
+        let draining: BTreeSet<NodeId> = buffered
             .filter_map(|fetched| self.network.cluster.leader(&fetched.partition))
             .collect();
-        let mut by_leader: SortedMap<NodeId, Vec<(u64, InFlightFetch)>> = SortedMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<(u64, InFlightFetch)>> = BTreeMap::new();
         for (partition, assigned) in &self.assigned {
             let Position::At(offset) = assigned.position else {
                 continue;
@@ -172,7 +173,7 @@ impl Consumer {
         let whole = ErrorCode::from_code(response.error_code);
         let whole = whole.unwrap_or(ErrorCode::UnknownServerError);
         let by_id = version > LAST_VERSION_BY_NAME;
-        let mut results: SortedMap<(Bytes, i32), PartitionData> = SortedMap::new();
+        let mut results: BTreeMap<(Bytes, i32), PartitionData> = BTreeMap::new();
         for topic in response.responses {
             let key = if by_id {
                 Bytes::copy_from_slice(&Uuid::from(topic.topic_id).0)

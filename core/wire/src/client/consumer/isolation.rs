@@ -1,10 +1,8 @@
 //! `read_committed`: a broker returns aborted batches too, with a list from which the consumer recognises them.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeSet};
 
-use crate::{
-    batch::BatchView, protocol::messages::fetch_response::AbortedTransaction, sorted::SortedSet,
-};
+use crate::{batch::BatchView, protocol::messages::fetch_response::AbortedTransaction};
 
 /// Which transactional records a consumer returns (`isolation.level`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,7 +30,7 @@ pub(super) struct AbortedFilter {
     /// Those not reached yet, the earliest last.
     ahead: Vec<AbortedTransaction>,
     /// The producers that are inside one.
-    producers: SortedSet<i64>,
+    producers: BTreeSet<i64>,
 }
 
 impl AbortedFilter {
@@ -40,7 +38,7 @@ impl AbortedFilter {
         ahead.sort_by_key(|aborted| Reverse(aborted.first_offset));
         Self {
             ahead,
-            producers: SortedSet::new(),
+            producers: BTreeSet::new(),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Resolves the consumer's start and reset positions with ListOffsets.
 
+use std::collections::BTreeMap;
+
 use super::{Consumer, ConsumerEvent, InFlightRequest, Position, StartAt};
 use crate::{
     client::{
@@ -8,7 +10,6 @@ use crate::{
     },
     ids::{NodeId, TopicPartition},
     protocol::{ApiKey, ErrorCode, messages::ListOffsetsResponseData},
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -23,7 +24,7 @@ pub(super) struct InFlightLookup {
 impl Consumer {
     /// Sends ListOffsets for partitions with an unknown position.
     pub(super) fn look_up(&mut self, now: Instant) {
-        let mut by_leader: SortedMap<NodeId, Vec<InFlightLookup>> = SortedMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<InFlightLookup>> = BTreeMap::new();
         for (partition, assigned) in &self.assigned {
             let Position::Unknown(start) = assigned.position else {
                 continue;

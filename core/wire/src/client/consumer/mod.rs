@@ -22,7 +22,7 @@ mod isolation;
 mod lookup;
 mod topics;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use self::{
     assigned::{Assigned, Position},
@@ -46,7 +46,6 @@ use crate::{
         ErrorCode,
         messages::{FetchRequestData, ListOffsetsRequestData},
     },
-    sorted::{SortedMap, SortedSet},
     time::{Instant, Now},
 };
 
@@ -63,11 +62,11 @@ pub struct Consumer {
     config: ConsumerConfig,
     isolation: IsolationLevel,
     network: Network<InFlightRequest>,
-    assigned: SortedMap<TopicPartition, Assigned>,
+    assigned: BTreeMap<TopicPartition, Assigned>,
     /// The identity of each topic when it was first seen.
-    found: SortedMap<TopicName, TopicIdentity>,
+    found: BTreeMap<TopicName, TopicIdentity>,
     /// Brokers with a fetch in flight.
-    fetching: SortedSet<NodeId>,
+    fetching: BTreeSet<NodeId>,
     fetched: VecDeque<Fetched>,
     events: VecDeque<ConsumerEvent>,
     next_generation: u64,
@@ -84,9 +83,9 @@ impl Consumer {
             config,
             isolation: IsolationLevel::default(),
             network: Network::new(client),
-            assigned: SortedMap::new(),
-            found: SortedMap::new(),
-            fetching: SortedSet::new(),
+            assigned: BTreeMap::new(),
+            found: BTreeMap::new(),
+            fetching: BTreeSet::new(),
             fetched: VecDeque::new(),
             events: VecDeque::new(),
             next_generation: 0,

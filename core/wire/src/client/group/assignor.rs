@@ -1,6 +1,6 @@
 //! The partition assignment that a member computes when it leads its group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::sticky::{self, Claim};
 use crate::{
@@ -11,7 +11,6 @@ use crate::{
         consumer::{self, AssignedPartitions, Assignment},
         messages::{JoinGroupResponseData, sync_group_request::SyncGroupRequestAssignment},
     },
-    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 const ROUND_ROBIN: &str = "roundrobin";
@@ -20,7 +19,7 @@ pub(super) const COOPERATIVE_STICKY: &str = "cooperative-sticky";
 /// The assignors of an eager member, preferred first.
 pub(super) const EAGER: &[&str] = &["range", ROUND_ROBIN];
 
-pub(super) type PartitionCounts = SortedMap<TopicName, usize>;
+pub(super) type PartitionCounts = BTreeMap<TopicName, usize>;
 
 /// The members of a generation with their subscriptions, in assignment order.
 #[derive(Debug)]
@@ -35,7 +34,7 @@ impl Assignor {
     pub(super) fn new(response: &JoinGroupResponseData) -> Self {
         let mut members: Vec<_> = response.members.iter().collect();
         // Static members sort by instance id, so that they keep their partitions across restarts.
-        members.stable_sort_by_key(|member| {
+        members.sort_by_key(|member| {
             let instance = member.group_instance_id.as_ref().map(KafkaString::as_str);
             (instance.is_none(), instance, member.member_id.as_str())
         });
@@ -62,7 +61,7 @@ impl Assignor {
         }
     }
 
-    pub(super) fn topics(&self) -> SortedSet<&TopicName> {
+    pub(super) fn topics(&self) -> BTreeSet<&TopicName> {
         self.members.iter().flat_map(|(_, topics)| topics).collect()
     }
 

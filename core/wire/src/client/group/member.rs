@@ -23,7 +23,6 @@ use crate::{
             leave_group_request::MemberIdentity,
         },
     },
-    sorted::CollectMap,
     time::Instant,
 };
 
@@ -238,7 +237,7 @@ impl Member {
                 self.phase = Phase::FetchingOffsets { added, revoked };
             } else {
                 let added = added.into_iter().map(|partition| (partition, None));
-                self.complete_rebalance(now, added.collect_map(), revoked);
+                self.complete_rebalance(now, added.collect(), revoked);
             }
         }
         if !matches!(self.phase, Phase::Closed) && self.has_group() {

@@ -1,6 +1,6 @@
 //! How the coordinator's responses move a member between phases.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     GroupEvent,
@@ -20,7 +20,6 @@ use crate::{
             OffsetCommitRequestData, OffsetFetchRequestData, SyncGroupRequestData,
         },
     },
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -183,7 +182,7 @@ impl Member {
             response.and_then(|response| group_requests::commit_results(&sent, &response));
         let results = results.inspect_err(|_| self.commit_at = now)?;
         let is_releasing = matches!(self.phase, Phase::Releasing);
-        let mut by_result: SortedMap<ErrorCode, Offsets> = SortedMap::new();
+        let mut by_result: BTreeMap<ErrorCode, Offsets> = BTreeMap::new();
         for ((partition, offset), error) in sent.into_iter().zip(results.into_values()) {
             let is_last = is_releasing && !self.owned.contains_key(&partition);
             let is_settled = is_last || !error.is_retriable();

@@ -1,6 +1,6 @@
 //! The `cooperative-sticky` assignor (KIP-429). It moves few partitions, and assigns one that moves only after its owner has released it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -9,7 +9,6 @@ use crate::{
     client::group_requests::{partition, partitions},
     ids::{TopicName, TopicPartition},
     protocol::consumer,
-    sorted::{SortedMap, StableSort},
 };
 
 type Assignment = BTreeSet<TopicPartition>;
@@ -78,8 +77,8 @@ pub(super) fn assign(
 }
 
 /// The claim of the latest generation wins. After a tie the owner is `None`, and every claimant must release the partition.
-fn owners(claims: &[Claim]) -> SortedMap<&TopicPartition, Option<usize>> {
-    let mut latest = SortedMap::new();
+fn owners(claims: &[Claim]) -> BTreeMap<&TopicPartition, Option<usize>> {
+    let mut latest = BTreeMap::new();
     for (member, claim) in claims.iter().enumerate() {
         for partition in &claim.owned {
             let owner = match latest.get(partition) {
@@ -102,7 +101,7 @@ fn next_move(
     shares: &[Assignment],
 ) -> Option<(TopicPartition, usize, usize)> {
     let mut members: Vec<usize> = (0..shares.len()).collect();
-    members.stable_sort_by_key(|member| shares[*member].len());
+    members.sort_by_key(|member| shares[*member].len());
     members.iter().rev().find_map(|&from| {
         let mut smaller = members
             .iter()

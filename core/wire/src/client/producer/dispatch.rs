@@ -1,6 +1,6 @@
 //! Groups ready batches into Produce requests, and expires overdue ones.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::{
     Acks, Failure, InFlightBatch, Outcome, Producer, Request, idempotence::sequencer,
@@ -16,7 +16,6 @@ use crate::{
             wire::produce_request::{PartitionProduceData, TopicProduceData},
         },
     },
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -60,9 +59,9 @@ impl Producer {
     }
 
     /// Lists partitions with a ready batch, by leader. Each list rotates, so that full requests starve no partition.
-    fn sendable(&mut self, now: Instant) -> SortedMap<NodeId, Vec<TopicPartition>> {
+    fn sendable(&mut self, now: Instant) -> BTreeMap<NodeId, Vec<TopicPartition>> {
         let ordered = self.config.is_ordered();
-        let mut by_leader: SortedMap<NodeId, Vec<TopicPartition>> = SortedMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
         for (partition, queue) in &self.queues {
             let idempotent = self.idempotent.as_ref();
             if !queue.can_send(now, ordered)
@@ -195,7 +194,7 @@ impl Producer {
     }
 
     fn request(&self, batches: &[(InFlightBatch, Sealed)]) -> ProduceRequestData {
-        let mut topics: SortedMap<&str, TopicProduceData> = SortedMap::new();
+        let mut topics: BTreeMap<&str, TopicProduceData> = BTreeMap::new();
         for (requested, batch) in batches {
             let name = requested.partition.topic.as_str();
             let topic = topics.entry(name).or_insert_with(|| TopicProduceData {

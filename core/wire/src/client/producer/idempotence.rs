@@ -1,5 +1,7 @@
 //! The idempotent producer's id, and the start of each partition's epochs.
 
+use std::collections::BTreeMap;
+
 use super::{Acks, Failure, Producer, ProducerConfig, Request, queue::Queue, sequencer::Sequencer};
 use crate::{
     batch::ProducerState,
@@ -10,7 +12,6 @@ use crate::{
         ErrorCode,
         messages::{InitProducerIdRequestData, InitProducerIdResponseData},
     },
-    sorted::SortedMap,
     time::Instant,
 };
 
@@ -36,7 +37,7 @@ pub(super) struct IdempotentState {
     /// The state in which a partition starts, once the cluster has assigned an id.
     initial: Option<ProducerState>,
     hedge: Hedge,
-    sequencers: SortedMap<TopicPartition, Sequencer>,
+    sequencers: BTreeMap<TopicPartition, Sequencer>,
 }
 
 impl IdempotentState {
@@ -98,7 +99,7 @@ impl Producer {
             mode,
             initial: None,
             hedge: Hedge::default(),
-            sequencers: SortedMap::new(),
+            sequencers: BTreeMap::new(),
         };
         Ok(Self {
             idempotent: Some(state),

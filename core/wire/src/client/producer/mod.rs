@@ -19,7 +19,7 @@ mod responses;
 mod scope;
 mod sequencer;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 pub use self::{
     config::{Acks, ProducerConfig},
@@ -44,7 +44,6 @@ use crate::{
         ErrorCode,
         messages::{InitProducerIdRequestData, ProduceRequestData},
     },
-    sorted::SortedMap,
     time::{Instant, Now, Timestamp},
 };
 
@@ -79,9 +78,9 @@ pub struct Producer {
     idempotent: Option<IdempotentState>,
     scope: Option<Scope>,
     planted: PlantedSet,
-    undecided: SortedMap<TopicName, VecDeque<UnpartitionedRecord>>,
-    sticky: SortedMap<TopicName, Sticky>,
-    queues: SortedMap<TopicPartition, Queue>,
+    undecided: BTreeMap<TopicName, VecDeque<UnpartitionedRecord>>,
+    sticky: BTreeMap<TopicName, Sticky>,
+    queues: BTreeMap<TopicPartition, Queue>,
     /// Numbers records when their batch is sealed. It outlives the queues, so that a late response for an abandoned batch never
     /// matches a newer one.
     next_record: u64,
@@ -108,9 +107,9 @@ impl Producer {
             idempotent: None,
             scope: None,
             planted: PlantedSet::NONE,
-            undecided: SortedMap::new(),
-            sticky: SortedMap::new(),
-            queues: SortedMap::new(),
+            undecided: BTreeMap::new(),
+            sticky: BTreeMap::new(),
+            queues: BTreeMap::new(),
             next_record: 0,
             reports: VecDeque::new(),
             memory: 0,

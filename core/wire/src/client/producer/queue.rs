@@ -1,6 +1,6 @@
 //! The batches of one partition: the one being filled, those ready to be sent, those in flight.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
@@ -8,7 +8,6 @@ use super::{ProduceRecord, Sent, sequencer::Stamp};
 use crate::{
     batch::{BatchBuilder, BuildError, Compression, NewRecord, RecordHeader, Records},
     protocol::ErrorCode,
-    sorted::SortedMap,
     time::{Instant, Timestamp},
 };
 
@@ -120,7 +119,7 @@ pub(super) enum Added {
 pub(super) struct Queue {
     pub(super) open: Option<Open>,
     pub(super) ready: VecDeque<Sealed>,
-    pub(super) in_flight: SortedMap<u64, Sealed>,
+    pub(super) in_flight: BTreeMap<u64, Sealed>,
     /// The error and message of the last rejected batch.
     pub(super) rejection: Option<(ErrorCode, Option<Box<str>>)>,
 }

@@ -1,5 +1,7 @@
 //! Completes, retries or fails batches after a Produce response or a lost request.
 
+use std::collections::BTreeMap;
+
 use super::{Failure, InFlightBatch, Outcome, Producer, idempotence::sequencer, queue::Sealed};
 use crate::{
     client::network::Loss,
@@ -9,7 +11,6 @@ use crate::{
         ErrorCode,
         messages::{ProduceResponseData, wire::produce_response::PartitionProduceResponse},
     },
-    sorted::SortedMap,
     time::Timestamp,
 };
 
@@ -21,7 +22,7 @@ impl Producer {
         response: ProduceResponseData,
     ) {
         let by_id = version > 12;
-        let mut results: SortedMap<(Vec<u8>, i32), PartitionProduceResponse> = SortedMap::new();
+        let mut results: BTreeMap<(Vec<u8>, i32), PartitionProduceResponse> = BTreeMap::new();
         for topic in response.responses {
             let key = if by_id {
                 Uuid::from(topic.topic_id).0.to_vec()

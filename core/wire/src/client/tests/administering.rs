@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     client::{
-        Admin, AdminCall, AdminError, AdminResult, ClientConfig, ConfigResource, NewTopic,
-        OffsetSpec,
+        Admin, AdminCall, AdminResult, ClientConfig, ConfigResource, NewTopic, OffsetSpec,
+        RequestError,
     },
     ids::{NodeId, TopicName},
     protocol::{ApiKey, ErrorCode},
@@ -174,8 +174,11 @@ fn mutation_is_not_hedged() {
     let now = world.now();
     world.machine.call(now, create("new"));
     world.run_for(11_000);
-    let result = world.events.pop().unwrap().result;
-    assert_eq!(result, Err(AdminError::Unanswered));
+    let event = world.events.pop().unwrap();
+    assert_eq!(
+        (event.result, event.repeats),
+        (Err(RequestError::TimedOut(None)), 1)
+    );
     assert_eq!(world.mock.requested(ApiKey::CreateTopics), 1);
 }
 
@@ -215,7 +218,7 @@ fn what_an_old_broker_cannot_do_is_named() {
     world.machine.call(now, create("new"));
     world.run_for(1_000);
     let result = world.events.pop().unwrap().result;
-    let error = AdminError::Unsupported(ApiKey::CreateTopics);
+    let error = RequestError::Unsupported(ApiKey::CreateTopics);
     assert_eq!(result, Err(error), "defaults of the broker need version 4");
 }
 
@@ -230,5 +233,5 @@ fn call_ends_after_its_time() {
     assert!(world.events.is_empty());
     world.run_for(2_000);
     let result = world.events.pop().unwrap().result;
-    assert!(matches!(result, Err(AdminError::TimedOut(_))));
+    assert!(matches!(result, Err(RequestError::TimedOut(_))));
 }

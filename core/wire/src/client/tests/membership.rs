@@ -9,8 +9,8 @@ use super::{
 use crate::{
     batch::{BatchBuilder, Compression, NewRecord},
     client::{
-        AdminRequest, AdminResponse, ClientConfig, ClientMachine, ConsumerConfig, ConsumerEvent,
-        ExtendedAdmin, GroupConfig, GroupConsumer, GroupEvent, OffsetReset, request::wire,
+        Admin, AdminCall, AdminResult, ClientConfig, ClientMachine, ConsumerConfig, ConsumerEvent,
+        GroupConfig, GroupConsumer, GroupEvent, OffsetReset, request::wire,
     },
     ids::{NodeId, TopicName},
     protocol::{
@@ -261,25 +261,27 @@ fn admin_call_follows_a_new_coordinator() {
     for freezes in [false, true] {
         let mock = mock();
         let mut world = World::new(
-            ExtendedAdmin::new(ClientConfig::new(mock.bootstrap(), "test", 1), 60_000),
+            Admin::new(ClientConfig::new(mock.bootstrap(), "test", 1), 60_000),
             mock,
         );
         let offsets = BTreeMap::from([(topic_partition("t", 0), 2)]);
         world.machine.call(
             world.now(),
-            AdminRequest::CommitOffsets {
+            AdminCall::CommitOffsets {
                 group: "g".into(),
                 offsets: offsets.clone(),
             },
         );
         world.run_for(1_000);
-        world.machine.call(
-            world.now(),
-            AdminRequest::FetchOffsets { group: "g".into() },
-        );
+        world
+            .machine
+            .call(world.now(), AdminCall::FetchOffsets { group: "g".into() });
         fail_coordinator(&mut world, freezes);
         world.run_for(5_000);
-        assert_eq!(world.events[1].result, Ok(AdminResponse::Offsets(offsets)));
+        assert_eq!(
+            world.events[1].result,
+            Ok(AdminResult::CommittedOffsets(offsets))
+        );
     }
 }
 

@@ -23,7 +23,6 @@ use crate::{
             },
         },
     },
-    sorted::{SortedMap, StableSort},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,7 +146,7 @@ impl TransactionalProducer {
             .offsets
             .first_key_value()
             .expect("a group has offsets to commit");
-        let mut topics: SortedMap<&str, Vec<TxnOffsetCommitRequestPartition>> = SortedMap::new();
+        let mut topics: BTreeMap<&str, Vec<TxnOffsetCommitRequestPartition>> = BTreeMap::new();
         for (partition, offset) in offsets {
             topics.entry(partition.topic.as_str()).or_default().push(
                 TxnOffsetCommitRequestPartition {
@@ -301,9 +300,7 @@ impl TransactionalProducer {
 
 /// Checks the error codes of `expected` partitions. OPERATION_NOT_ATTEMPTED only accompanies another partition's error.
 fn check_all(mut codes: Vec<i16>, expected: usize) -> Result<(), ApiError> {
-    codes.stable_sort_by_key(|code| {
-        ErrorCode::from_code(*code) == Some(ErrorCode::OperationNotAttempted)
-    });
+    codes.sort_by_key(|code| ErrorCode::from_code(*code) == Some(ErrorCode::OperationNotAttempted));
     codes.iter().try_for_each(|code| check(*code, None))?;
     if codes.len() == expected {
         Ok(())

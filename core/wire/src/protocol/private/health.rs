@@ -8,7 +8,7 @@ use super::{
     Payload, ReleaseReport,
     encoding::{brokers, count, put_brokers, put_count, put_text, text},
 };
-use crate::{ids::NodeId, sorted::SortedMap};
+use crate::ids::NodeId;
 
 /// The most that a controller keeps of one heartbeat's report.
 const REPORT_BYTES_MAX: usize = 16 << 10;
@@ -285,7 +285,7 @@ impl Payload for BrokerHealth {
 
 /// The [`BrokerReport::defaults`] of all brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RelayedDefaults(pub SortedMap<NodeId, Settings>);
+pub struct RelayedDefaults(pub BTreeMap<NodeId, Settings>);
 
 impl Payload for RelayedDefaults {
     fn encode(&self) -> Bytes {
@@ -299,7 +299,7 @@ impl Payload for RelayedDefaults {
     }
 
     fn decode(mut data: Bytes) -> Option<Self> {
-        let mut defaults = SortedMap::new();
+        let mut defaults = BTreeMap::new();
         for _ in 0..count(&mut data)? {
             defaults.insert(NodeId(data.try_get_i32().ok()?), settings(&mut data)?);
         }

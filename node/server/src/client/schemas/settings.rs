@@ -3,7 +3,7 @@
 use std::{fmt, io};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use seedlog_core::{config::OverrideMap, security::jaas_options, sorted::CollectMap};
+use seedlog_core::{config::OverrideMap, security::jaas_options};
 
 use crate::{
     oidc::TokenSource,
@@ -60,7 +60,7 @@ impl RegistrySettings {
                 .filter(|it| it.starts_with("ssl."))?;
             Some((name.to_owned(), value.clone()))
         });
-        let own: OverrideMap = own.collect_map();
+        let own: OverrideMap = own.collect();
         Connector::load(if own.is_empty() { &self.0 } else { &own })
     }
 

@@ -1,7 +1,7 @@
 //! Maps file ids to paths, and caches their descriptors.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     fs::File,
     io,
     os::unix::fs::MetadataExt as _,
@@ -13,10 +13,7 @@ use std::{
 };
 
 use rustc_hash::FxHashMap;
-use seedlog_core::{
-    sorted::SortedMap,
-    storage::{FileId, FilePath, LinkCounts, LogDirId},
-};
+use seedlog_core::storage::{FileId, FilePath, LinkCounts, LogDirId};
 
 use super::{
     descriptors::{OpenFile, is_shortage, wait_for_descriptors},
@@ -33,7 +30,7 @@ pub(crate) struct Table {
     link_counts: LinkCounts,
     entries: FxHashMap<FileId, Entry>,
     /// Ids by path, for renames and removals; several ids may name one path.
-    by_path: SortedMap<FilePath, Vec<FileId>>,
+    by_path: BTreeMap<FilePath, Vec<FileId>>,
     /// Ids that may hold a descriptor, in the order in which they are considered for closing.
     ring: VecDeque<FileId>,
     /// The number of open files, including those referenced only outside the table.
@@ -111,7 +108,7 @@ impl Table {
             dirs,
             link_counts,
             entries: FxHashMap::default(),
-            by_path: SortedMap::new(),
+            by_path: BTreeMap::new(),
             ring: VecDeque::new(),
             open: Arc::default(),
             open_max,

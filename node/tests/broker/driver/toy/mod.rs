@@ -13,7 +13,7 @@ use std::{
 use bytes::{BufMut, Bytes, BytesMut};
 use seedlog::Machine;
 use seedlog_core::{
-    broker::{Input, Output},
+    broker::{Call, Effect},
     event::Event,
     ids::ConnectionId,
     storage::{
@@ -67,7 +67,7 @@ struct Probe {
 #[derive(Debug, Default)]
 pub(crate) struct Toy {
     storage: StorageQueue,
-    outputs: VecDeque<Output>,
+    outputs: VecDeque<Effect>,
     log: Option<FileId>,
     end: u64,
     /// Pending operations by number, each with its waiting connection.
@@ -121,7 +121,7 @@ impl Toy {
 
     fn frame(&mut self, now: Now, connection: ConnectionId, bytes: &Bytes) {
         let Some((&command, _)) = bytes.split_first() else {
-            self.outputs.push_back(Output::Close { connection });
+            self.outputs.push_back(Effect::Close { connection });
             return;
         };
         let argument = bytes.slice(1..);
@@ -181,10 +181,10 @@ impl Toy {
             FAIL => {
                 let message = "the toy is broken; get another one".to_owned();
                 self.outputs
-                    .push_back(Output::Event(Event::Fatal { message }));
-                self.outputs.push_back(Output::Stopped);
+                    .push_back(Effect::Event(Event::Fatal { message }));
+                self.outputs.push_back(Effect::Stopped);
             }
-            _ => self.outputs.push_back(Output::Close { connection }),
+            _ => self.outputs.push_back(Effect::Close { connection }),
         }
     }
 
@@ -227,7 +227,7 @@ impl Toy {
         let connection = ConnectionId::dialled(self.dials);
         let request = argument.slice(2..);
         self.dialled.insert(connection, (requester, request));
-        self.outputs.push_back(Output::Dial {
+        self.outputs.push_back(Effect::Dial {
             connection,
             host: "localhost".to_owned(),
             port,
@@ -236,7 +236,7 @@ impl Toy {
     }
 
     fn send(&mut self, connection: ConnectionId, frame: Frame) {
-        self.outputs.push_back(Output::Send { connection, frame });
+        self.outputs.push_back(Effect::Send { connection, frame });
     }
 
     fn sync(&mut self) -> u64 {
@@ -320,14 +320,14 @@ impl Toy {
     fn completed(&mut self, seq: u64) {
         if !self.ready && seq == 2 {
             self.ready = true;
-            self.outputs.push_back(Output::Event(Event::Ready));
+            self.outputs.push_back(Effect::Event(Event::Ready));
         }
         while let Some(at) = self.waiting.iter().position(|(id, ..)| *id == seq) {
             let (_, connection, durably) = self.waiting.remove(at).unwrap();
             if durably {
                 self.written.push(connection);
             } else if connection == STOP {
-                self.outputs.push_back(Output::Stopped);
+                self.outputs.push_back(Effect::Stopped);
             } else {
                 self.send(connection, whole(&self.end.to_be_bytes()));
             }
@@ -350,32 +350,32 @@ impl Toy {
 }
 
 impl Machine for Toy {
-    fn handle(&mut self, now: Now, input: Input) {
+    fn call(&mut self, now: Now, input: Call) {
         match input {
-            Input::Frame { connection, bytes } if connection.is_dialled() => {
-                self.outputs.push_back(Output::Close { connection });
+            Call::Frame { connection, bytes } if connection.is_dialled() => {
+                self.outputs.push_back(Effect::Close { connection });
                 let (requester, _) = self.dialled.remove(&connection).unwrap();
                 self.send(requester, whole(&bytes));
             }
-            Input::Frame { connection, bytes } => self.frame(now, connection, &bytes),
-            Input::Dialled { connection } => {
+            Call::Frame { connection, bytes } => self.frame(now, connection, &bytes),
+            Call::Dialled { connection } => {
                 let request = self.dialled[&connection].1.clone();
                 self.send(connection, whole(&request));
             }
-            Input::Closed { connection } => {
+            Call::Closed { connection } => {
                 if let Some((requester, _)) = self.dialled.remove(&connection) {
                     self.send(requester, whole(b""));
                 }
             }
-            Input::Storage(completion) => {
+            Call::Storage(completion) => {
                 self.stored(&completion);
                 self.sync_written();
             }
-            Input::StorageMany(completions) => {
+            Call::StorageMany(completions) => {
                 completions.iter().for_each(|done| self.stored(done));
                 self.sync_written();
             }
-            Input::Timeout => {
+            Call::Timeout => {
                 let due: Vec<_> = self
                     .later
                     .extract_if(.., |(at, _)| *at <= now.instant)
@@ -384,19 +384,19 @@ impl Machine for Toy {
                     self.send(connection, whole(b"later"));
                 }
             }
-            Input::Stop if self.stuck => {}
-            Input::Stop => {
+            Call::Stop if self.stuck => {}
+            Call::Stop => {
                 let seq = self.sync();
                 self.waiting.push_back((seq, STOP, false));
             }
-            Input::Connected { .. } | Input::Sent { .. } | Input::RangeUnreadable { .. } => {}
+            _ => {}
         }
     }
 
-    fn poll_output(&mut self) -> Option<Output> {
+    fn poll_effect(&mut self) -> Option<Effect> {
         self.outputs
             .pop_front()
-            .or_else(|| self.storage.pop().map(Output::Storage))
+            .or_else(|| self.storage.pop().map(Effect::Storage))
     }
 
     fn deadline(&self) -> Option<Instant> {

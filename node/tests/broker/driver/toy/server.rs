@@ -50,9 +50,9 @@ impl Server {
         let dirs: Vec<PathBuf> = vec![dir.to_owned()];
         let (ready, is_ready) = mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let mut ground = ShardResources::prepare(&dirs, vec![listener]).unwrap();
+            let mut resources = ShardResources::prepare(&dirs, vec![listener]).unwrap();
             if has_io_threads {
-                ground = ground.with_eager_handoff();
+                resources = resources.with_eager_handoff();
             }
             let observer = Box::new(move |event: &Event| {
                 if *event == Event::Ready {
@@ -60,7 +60,15 @@ impl Server {
                 }
             });
             let stop = Stop::Channel(stop_receiver);
-            serve(ground, limits, Clock::start(), Toy::start(), observer, stop).unwrap()
+            serve(
+                resources,
+                limits,
+                Clock::start(),
+                Toy::start(),
+                observer,
+                stop,
+            )
+            .unwrap()
         });
         is_ready.recv_timeout(TIMEOUT).unwrap();
         Self {

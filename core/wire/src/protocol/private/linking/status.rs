@@ -7,10 +7,7 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 
 use super::{Checkpoint, LinkSpec, Note, json_payload};
-use crate::{
-    ids::{Epoch, Offset, Uuid},
-    sorted::StableSort,
-};
+use crate::ids::{Epoch, Offset, Uuid};
 
 /// A partition under load always lags a little.
 const CAUGHT_UP_MS: i64 = 5_000;
@@ -377,7 +374,7 @@ impl LinkReport {
             };
             link.sync = link.sync.or(theirs.sync);
             link.notes.extend(theirs.notes);
-            link.notes.stable_sort();
+            link.notes.sort();
             link.notes.dedup();
             let key = |it: &MirrorStatus| (it.topic_id, it.partition);
             let mut known =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{AdminResponse, GroupDescription, MemberDescription, ShareOffset};
+use crate::client::admin::{AdminResult, GroupDescription, MemberDescription, ShareOffset};
 use crate::{
     client::{
         ApiError, group_requests,
@@ -21,13 +21,12 @@ use crate::{
             describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
         },
     },
-    sorted::CollectMap,
 };
 
 pub(super) fn group(
     coordinator: NodeId,
     response: &ShareGroupDescribeResponseData,
-) -> Result<AdminResponse, ApiError> {
+) -> Result<AdminResult, ApiError> {
     let group = response
         .groups
         .first()
@@ -45,7 +44,7 @@ pub(super) fn group(
                 .collect(),
         }
     });
-    Ok(AdminResponse::Group(GroupDescription {
+    Ok(AdminResult::Group(GroupDescription {
         group_type: "share".to_owned(),
         state: group.group_state.to_string(),
         assignor: group.assignor_name.to_string(),
@@ -63,7 +62,7 @@ pub(super) fn offsets_request(group: &str) -> DescribeShareGroupOffsetsRequestDa
 
 pub(super) fn offsets(
     response: &DescribeShareGroupOffsetsResponseData,
-) -> Result<AdminResponse, ApiError> {
+) -> Result<AdminResult, ApiError> {
     let group = response
         .groups
         .first()
@@ -85,7 +84,7 @@ pub(super) fn offsets(
             }
         }
     }
-    Ok(AdminResponse::ShareOffsets(offsets))
+    Ok(AdminResult::ShareOffsets(offsets))
 }
 
 pub(super) fn alter_request(
@@ -110,7 +109,7 @@ pub(super) fn alter_request(
 
 pub(super) fn altered(
     response: &AlterShareGroupOffsetsResponseData,
-) -> Result<AdminResponse, ApiError> {
+) -> Result<AdminResult, ApiError> {
     check(response.error_code, response.error_message.as_ref())?;
     let results = response.responses.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| {
@@ -121,5 +120,5 @@ pub(super) fn altered(
             )
         })
     });
-    Ok(AdminResponse::Committed(results.collect_map()))
+    Ok(AdminResult::Committed(results.collect()))
 }

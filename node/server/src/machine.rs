@@ -1,7 +1,5 @@
 //! The interface between the event loop and the state machine that it drives.
 
-mod released;
-
 use seedlog_core::{
     broker::{Broker, Call, Effect},
     config::OverrideMap,
@@ -10,14 +8,12 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 
-pub(crate) use self::released::Adapter;
-pub use self::released::Machine;
-
-/// What the event loop drives: a broker, perhaps behind a recorder or injected faults.
+/// What the event loop drives: a broker, perhaps behind a recorder or injected faults. The defaults suit the driver's tests, whose
+/// machines are no brokers.
 ///
 /// Only [`call`](Self::call) and [`poll_effect`](Self::poll_effect) change it, so a recording misses nothing. Non-blocking
 /// operations complete at once, so it can get calls while earlier effects are still queued.
-pub(crate) trait Core {
+pub trait Machine {
     /// Handles one call.
     fn call(&mut self, now: Now, call: Call);
 
@@ -28,20 +24,32 @@ pub(crate) trait Core {
     fn deadline(&self) -> Option<Instant>;
 
     /// Returns the broker for queries, unless this is another machine.
-    fn broker(&mut self) -> Option<&Broker>;
+    fn broker(&mut self) -> Option<&Broker> {
+        None
+    }
 
     /// Returns whether it will close the connection after a [`Call::EndOfStream`]. Otherwise the driver closes it at once.
-    fn takes_end_of_stream(&mut self, connection: ConnectionId) -> bool;
+    fn takes_end_of_stream(&mut self, _connection: ConnectionId) -> bool {
+        false
+    }
 
     /// Returns the size of the Produce requests that it still holds.
-    fn pending_produce_bytes(&self) -> usize;
+    fn pending_produce_bytes(&self) -> usize {
+        0
+    }
 
     /// Returns whether a connection to a SASL listener has authenticated.
-    fn is_authenticated(&self, connection: ConnectionId) -> bool;
+    fn is_authenticated(&self, _connection: ConnectionId) -> bool {
+        false
+    }
 
     /// Returns the kind of listener whose TLS settings apply to a dialled connection; `None` if it will carry no frames.
-    fn dialled_listener(&self, connection: ConnectionId) -> Option<Listener>;
+    fn dialled_listener(&self, _connection: ConnectionId) -> Option<Listener> {
+        Some(Listener::Broker)
+    }
 
     /// Returns the key store and trust store settings that were altered at run time.
-    fn dynamic_tls_settings(&self) -> OverrideMap;
+    fn dynamic_tls_settings(&self) -> OverrideMap {
+        OverrideMap::new()
+    }
 }

@@ -1,14 +1,16 @@
-//! The wire messages of each [`AdminRequest`].
+//! The wire messages of the calls that succeed or fail as a whole.
 
 use std::collections::BTreeMap;
 
-use super::{
-    AdminRequest, AdminResponse, BrokerFeatures, Call, GroupDescription, GroupListing,
-    MemberDescription, RawRequest, RawResponse, Step, Tag, share,
-};
+use super::share;
 use crate::{
     client::{
-        ApiError, RequestError, group_requests, negotiate,
+        ApiError, RequestError,
+        admin::{
+            AdminCall, AdminResult, BrokerFeatures, GroupDescription, GroupListing,
+            MemberDescription, PendingCall, RawRequest, RawResponse, Tag,
+        },
+        group_requests, negotiate,
         network::{Network, Peer},
         request::{Response, check, wire, wire_millis},
     },
@@ -27,54 +29,51 @@ use crate::{
             update_features_request::FeatureUpdateKey,
         },
     },
-    sorted::CollectMap,
     time::Instant,
 };
 
-impl Call {
+impl PendingCall {
     pub(super) fn send(
         &self,
         now: Instant,
         network: &mut Network<Tag>,
-        broker: NodeId,
+        peer: Peer,
+        tag: Tag,
     ) -> Result<(), RequestError> {
-        let (peer, tag) = (Peer::Broker(broker), (self.id, Step::Request(broker)));
-        match &self.request {
-            AdminRequest::ListGroups => {
+        match &self.call {
+            AdminCall::ListGroups => {
                 network.request(now, peer, tag, |_| ListGroupsRequestData::default())
             }
-            AdminRequest::DescribeGroup { group } if self.describes_classic => {
+            AdminCall::DescribeGroup { group } if self.describes_classic => {
                 network.request(now, peer, tag, |_| {
                     DescribeGroupsRequestData::default().with_groups(vec![wire(group)])
                 })
             }
-            AdminRequest::DescribeGroup { group } => network.request(now, peer, tag, |_| {
+            AdminCall::DescribeGroup { group } => network.request(now, peer, tag, |_| {
                 ConsumerGroupDescribeRequestData::default().with_group_ids(vec![wire(group)])
             }),
-            AdminRequest::FetchOffsets { group } => network.request(now, peer, tag, |version| {
+            AdminCall::FetchOffsets { group } => network.request(now, peer, tag, |version| {
                 group_requests::fetch_offsets(version, group, None)
             }),
-            AdminRequest::CommitOffsets { group, offsets } => {
-                network.request(now, peer, tag, |_| {
-                    group_requests::commit_offsets(group, offsets)
-                })
-            }
-            AdminRequest::DeleteGroup { group } => network.request(now, peer, tag, |_| {
+            AdminCall::CommitOffsets { group, offsets } => network.request(now, peer, tag, |_| {
+                group_requests::commit_offsets(group, offsets)
+            }),
+            AdminCall::DeleteGroup { group } => network.request(now, peer, tag, |_| {
                 DeleteGroupsRequestData::default().with_groups_names(vec![wire(group)])
             }),
-            AdminRequest::DescribeShareGroup { group } => network.request(now, peer, tag, |_| {
+            AdminCall::DescribeShareGroup { group } => network.request(now, peer, tag, |_| {
                 ShareGroupDescribeRequestData::default().with_group_ids(vec![wire(group)])
             }),
-            AdminRequest::FetchShareOffsets { group } => {
+            AdminCall::FetchShareOffsets { group } => {
                 network.request(now, peer, tag, |_| share::offsets_request(group))
             }
-            AdminRequest::AlterShareOffsets { group, offsets } => {
+            AdminCall::AlterShareOffsets { group, offsets } => {
                 network.request(now, peer, tag, |_| share::alter_request(group, offsets))
             }
-            AdminRequest::Balance(command) => {
+            AdminCall::Balance(command) => {
                 network.request(now, peer, tag, |_| command.to_request())
             }
-            AdminRequest::Raw(RawRequest { api, bodies, .. }) => {
+            AdminCall::Raw(RawRequest { api, bodies, .. }) => {
                 let version = network.version(peer, *api, i16::MAX);
                 let version = version.ok_or(RequestError::Unsupported(*api))?;
                 let sent = bodies.get(&version).and_then(|body| {
@@ -84,10 +83,10 @@ impl Call {
                 });
                 sent.ok_or(RequestError::Unencodable(*api))
             }
-            AdminRequest::DescribeFeatures => {
+            AdminCall::DescribeFeatures => {
                 network.request(now, peer, tag, |_| negotiate::request())
             }
-            AdminRequest::UpdateFeatures {
+            AdminCall::UpdateFeatures {
                 levels,
                 validate_only,
             } => {
@@ -95,6 +94,7 @@ impl Call {
                     .with_validate_only(*validate_only);
                 network.request(now, peer, tag, |_| request)
             }
+            _ => unreachable!("other calls have no broker as a unit"),
         }
     }
 
@@ -105,22 +105,22 @@ impl Call {
         network: &mut Network<Tag>,
         broker: NodeId,
         response: Option<&Response>,
-    ) -> Result<Option<AdminResponse>, ApiError> {
-        Ok(Some(match &self.request {
-            AdminRequest::Raw(_) => {
+    ) -> Result<Option<AdminResult>, ApiError> {
+        Ok(Some(match &self.call {
+            AdminCall::Raw(_) => {
                 let Response { version, frame, .. } =
                     response.ok_or(ErrorCode::NetworkException)?;
                 let (version, frame) = (*version, frame.clone());
-                AdminResponse::Raw(RawResponse { version, frame })
+                AdminResult::Raw(RawResponse { version, frame })
             }
-            AdminRequest::ListGroups => {
+            AdminCall::ListGroups => {
                 groups(&network.read::<ListGroupsRequestData>(now, response)?)?
             }
-            AdminRequest::DescribeGroup { .. } if self.describes_classic => classic_group(
+            AdminCall::DescribeGroup { .. } if self.describes_classic => classic_group(
                 broker,
                 &network.read::<DescribeGroupsRequestData>(now, response)?,
             )?,
-            AdminRequest::DescribeGroup { .. } => {
+            AdminCall::DescribeGroup { .. } => {
                 match consumer_group(
                     broker,
                     &network.read::<ConsumerGroupDescribeRequestData>(now, response)?,
@@ -135,34 +135,35 @@ impl Call {
                     result => result?,
                 }
             }
-            AdminRequest::FetchOffsets { .. } => {
+            AdminCall::FetchOffsets { .. } => {
                 let mut offsets = group_requests::fetched_offsets(
                     &network.read::<OffsetFetchRequestData>(now, response)?,
                 )?;
                 offsets.retain(|_, offset| *offset >= 0);
-                AdminResponse::Offsets(offsets)
+                AdminResult::CommittedOffsets(offsets)
             }
-            AdminRequest::CommitOffsets { offsets, .. } => {
+            AdminCall::CommitOffsets { offsets, .. } => {
                 let response = network.read::<OffsetCommitRequestData>(now, response)?;
-                AdminResponse::Committed(group_requests::commit_results(offsets, &response)?)
+                AdminResult::Committed(group_requests::commit_results(offsets, &response)?)
             }
-            AdminRequest::DeleteGroup { .. } => deleted(now, network, response)?,
-            AdminRequest::DescribeShareGroup { .. } => share::group(
+            AdminCall::DeleteGroup { .. } => deleted(now, network, response)?,
+            AdminCall::DescribeShareGroup { .. } => share::group(
                 broker,
                 &network.read::<ShareGroupDescribeRequestData>(now, response)?,
             )?,
-            AdminRequest::FetchShareOffsets { .. } => share::offsets(
+            AdminCall::FetchShareOffsets { .. } => share::offsets(
                 &network.read::<DescribeShareGroupOffsetsRequestData>(now, response)?,
             )?,
-            AdminRequest::AlterShareOffsets { .. } => {
+            AdminCall::AlterShareOffsets { .. } => {
                 share::altered(&network.read::<AlterShareGroupOffsetsRequestData>(now, response)?)?
             }
-            AdminRequest::Balance(_) => balance(now, network, response)?,
-            AdminRequest::DescribeFeatures => features(
+            AdminCall::Balance(_) => balance(now, network, response)?,
+            AdminCall::DescribeFeatures => features(
                 broker,
                 &network.read::<ApiVersionsRequestData>(now, response)?,
             )?,
-            AdminRequest::UpdateFeatures { .. } => updated(now, network, response)?,
+            AdminCall::UpdateFeatures { .. } => updated(now, network, response)?,
+            _ => unreachable!("other calls have no broker as a unit"),
         }))
     }
 }
@@ -182,43 +183,43 @@ fn updated(
     now: Instant,
     network: &mut Network<Tag>,
     response: Option<&Response>,
-) -> Result<AdminResponse, ApiError> {
+) -> Result<AdminResult, ApiError> {
     let response = network.read::<UpdateFeaturesRequestData>(now, response)?;
     check(response.error_code, response.error_message.as_ref())?;
     for result in &response.results {
         check(result.error_code, result.error_message.as_ref())?;
     }
-    Ok(AdminResponse::Done)
+    Ok(AdminResult::Done)
 }
 
 fn deleted(
     now: Instant,
     network: &mut Network<Tag>,
     response: Option<&Response>,
-) -> Result<AdminResponse, ApiError> {
+) -> Result<AdminResult, ApiError> {
     let response = network.read::<DeleteGroupsRequestData>(now, response)?;
     let result = response
         .results
         .first()
         .ok_or(ErrorCode::UnknownServerError)?;
-    check(result.error_code, None).map(|()| AdminResponse::Done)
+    check(result.error_code, None).map(|()| AdminResult::Done)
 }
 
 fn balance(
     now: Instant,
     network: &mut Network<Tag>,
     response: Option<&Response>,
-) -> Result<AdminResponse, ApiError> {
+) -> Result<AdminResult, ApiError> {
     let response = network.read::<AlterPartitionReassignmentsRequestData>(now, response)?;
     check(response.error_code, response.error_message.as_ref())?;
     let report = BalanceReport::from_response(&response).ok_or_else(|| ApiError {
         code: ErrorCode::UnsupportedVersion,
         message: Some("this cluster has no Seedlog balancer".to_owned()),
     })?;
-    Ok(AdminResponse::Balance(report))
+    Ok(AdminResult::Balance(report))
 }
 
-fn groups(response: &ListGroupsResponseData) -> Result<AdminResponse, ApiError> {
+fn groups(response: &ListGroupsResponseData) -> Result<AdminResult, ApiError> {
     check(response.error_code, None)?;
     let groups = response.groups.iter().map(|group| {
         let listing = GroupListing {
@@ -228,13 +229,13 @@ fn groups(response: &ListGroupsResponseData) -> Result<AdminResponse, ApiError> 
         };
         (group.group_id.to_string(), listing)
     });
-    Ok(AdminResponse::Groups(groups.collect_map()))
+    Ok(AdminResult::Groups(groups.collect()))
 }
 
 fn classic_group(
     coordinator: NodeId,
     response: &DescribeGroupsResponseData,
-) -> Result<AdminResponse, ApiError> {
+) -> Result<AdminResult, ApiError> {
     let group = response
         .groups
         .first()
@@ -255,7 +256,7 @@ fn classic_group(
             .and_then(group_requests::assigned_partitions)
             .unwrap_or_default(),
     });
-    Ok(AdminResponse::Group(GroupDescription {
+    Ok(AdminResult::Group(GroupDescription {
         group_type: "classic".to_owned(),
         state: group.group_state.to_string(),
         assignor: group.protocol_data.to_string(),
@@ -267,7 +268,7 @@ fn classic_group(
 fn consumer_group(
     coordinator: NodeId,
     response: &ConsumerGroupDescribeResponseData,
-) -> Result<AdminResponse, ApiError> {
+) -> Result<AdminResult, ApiError> {
     let group = response
         .groups
         .first()
@@ -285,7 +286,7 @@ fn consumer_group(
                 .collect(),
         }
     });
-    Ok(AdminResponse::Group(GroupDescription {
+    Ok(AdminResult::Group(GroupDescription {
         group_type: "consumer".to_owned(),
         state: group.group_state.to_string(),
         assignor: group.assignor_name.to_string(),
@@ -294,7 +295,7 @@ fn consumer_group(
     }))
 }
 
-fn features(broker: NodeId, response: &ApiVersionsResponseData) -> Result<AdminResponse, ApiError> {
+fn features(broker: NodeId, response: &ApiVersionsResponseData) -> Result<AdminResult, ApiError> {
     check(response.error_code, None)?;
     let supported = response.supported_features.iter().map(|feature| {
         (
@@ -310,9 +311,9 @@ fn features(broker: NodeId, response: &ApiVersionsResponseData) -> Result<AdminR
         .iter()
         .map(|feature| (feature.name.to_string(), feature.max_version_level));
     let features = BrokerFeatures {
-        supported: supported.collect_map(),
-        finalized: finalized.collect_map(),
+        supported: supported.collect(),
+        finalized: finalized.collect(),
         epoch: response.finalized_features_epoch,
     };
-    Ok(AdminResponse::Features([(broker, features)].into()))
+    Ok(AdminResult::Features([(broker, features)].into()))
 }

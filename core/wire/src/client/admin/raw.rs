@@ -1,6 +1,6 @@
 //! Requests of any API, for tools that read the response themselves.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 
@@ -8,7 +8,6 @@ use crate::{
     client::RequestError,
     ids::NodeId,
     protocol::{ApiKey, ClientRequest, ErrorCode, decode_response, encode_body},
-    sorted::SortedMap,
 };
 
 /// A request, encoded in each version that can express it.
@@ -16,7 +15,7 @@ use crate::{
 pub struct RawRequest {
     pub(super) broker: Option<NodeId>,
     pub(super) api: ApiKey,
-    pub(super) bodies: SortedMap<i16, Bytes>,
+    pub(super) bodies: BTreeMap<i16, Bytes>,
 }
 
 impl RawRequest {
