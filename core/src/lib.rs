@@ -51,7 +51,6 @@ mod deadline;
 mod deletion;
 mod effect;
 pub mod event;
-mod fnv;
 #[doc(hidden)]
 pub mod forwarding;
 #[doc(hidden)]

@@ -1,8 +1,11 @@
 //! A small, versioned snapshot of broker state, so that white-box checkers need no private fields.
 
+use std::hash::Hasher as _;
+
+use fnv::FnvHasher;
+
 use super::Broker;
 use crate::{
-    fnv::Fnv,
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
     log::LogState,
     raft::Raft,
@@ -172,14 +175,12 @@ fn of(partition: &Partition) -> PartitionProbe {
 
 /// Folds the probe and the committed metadata into one number: FNV-1a over their printed form, which names every field.
 pub(super) fn hash(broker: &Broker) -> u64 {
-    use std::fmt::Write;
-    let mut fold = Fnv::default();
-    // Writing to a hash cannot fail.
-    let _ = write!(fold, "{:?}", take(broker));
+    let mut fold = FnvHasher::default();
+    fold.write(format!("{:?}", take(broker)).as_bytes());
     let image = broker
         .cluster
         .as_ref()
         .map_or(0, |cluster| cluster.image().state_hash());
-    let _ = write!(fold, "{image:x}");
+    fold.write(format!("{image:x}").as_bytes());
     fold.finish()
 }

@@ -1,9 +1,12 @@
 //! Read-only queries of a log, for its host and for checkers.
 
+use std::hash::Hasher as _;
+
+use fnv::FnvHasher;
+
 use super::{Log, producers::ProducerTable};
 use crate::{
     deadline::earliest,
-    fnv::Fnv,
     ids::{Epoch, Offset, TopicPartition},
     time::Instant,
 };
@@ -130,9 +133,9 @@ impl Log {
     /// Hashes the state that [`Log::probe`] shows, identically on every machine.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
-        let mut hash = Fnv::default();
-        hash.add(self.partition().topic.as_str().as_bytes());
-        hash.add(&self.partition().partition.to_be_bytes());
+        let mut hash = FnvHasher::default();
+        hash.write(self.partition().topic.as_str().as_bytes());
+        hash.write(&self.partition().partition.to_be_bytes());
         let state = match self.state() {
             LogState::Closed => 0_u8,
             LogState::Opening => 1,
@@ -140,22 +143,22 @@ impl Log {
             LogState::Offline => 3,
             LogState::Deleted => 4,
         };
-        hash.add(&[state]);
+        hash.write(&[state]);
         for offset in [
             self.start(),
             self.end(),
             self.written_end(),
             self.flushed_end(),
         ] {
-            hash.add(&offset.to_be_bytes());
+            hash.write(&offset.to_be_bytes());
         }
         for segment in self.segments().iter() {
-            hash.add(&segment.base.to_be_bytes());
-            hash.add(&segment.size.to_be_bytes());
+            hash.write(&segment.base.to_be_bytes());
+            hash.write(&segment.size.to_be_bytes());
         }
         for (epoch, start) in self.epochs().entries() {
-            hash.add(&epoch.0.to_be_bytes());
-            hash.add(&start.to_be_bytes());
+            hash.write(&epoch.0.to_be_bytes());
+            hash.write(&start.to_be_bytes());
         }
         hash.finish()
     }

@@ -10,7 +10,7 @@ use seedlog_core::{
 };
 use seedlog_net::{
     settings_file::{Entry, check_value, entries, malformed},
-    text_file::read_text,
+    text_file::read_properties,
 };
 
 use super::{
@@ -90,7 +90,7 @@ pub async fn run(command: &ConfigCommand) -> Result<(), CommandError> {
         } => {
             let mut configs = configs.clone();
             if let Some(path) = file {
-                let text = read_text(path).map_err(|error| error.to_string());
+                let text = read_properties(path).map_err(|error| error.to_string());
                 let settings = text.and_then(|it| parse_configs(&it)).map_err(|error| {
                     CommandError::Message(format!("cannot read {}: {error}", path.display()).into())
                 })?;

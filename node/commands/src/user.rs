@@ -14,7 +14,7 @@ use seedlog_core::{
     },
     security::salted_password,
 };
-use seedlog_net::text_file::decode;
+use seedlog_net::text_file::{decode, is_garbled};
 use seedlog_server::{config::read_text, sys};
 
 use super::{
@@ -180,7 +180,14 @@ fn read_password() -> io::Result<String> {
                 "the password exceeds {PASSWORD_BYTES_MAX} bytes"
             )));
         }
-        Ok(decode(&line))
+
+        // In UTF-16 the read ends within the line end, which is no part of the password.
+        let (text, has_errors) = decode(&line);
+        let password = text.split(['\r', '\n']).next().unwrap_or_default();
+        if has_errors && is_garbled(password) {
+            return Err(io::Error::other("the password is not UTF-8; for a file in UTF-16, use --password-file"));
+        }
+        Ok(password.to_owned())
     };
     if !input.is_terminal() {
         return read();

@@ -2,18 +2,16 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    fs::File,
-    io::{self, Read as _},
+    io,
     path::{Path, PathBuf},
     str::FromStr,
-    string::FromUtf8Error,
 };
 
 use regex_lite::Regex;
 use seedlog_commands::broker_config::parse_configs;
 use seedlog_commands::output::print_error;
 use seedlog_core::config::{OverrideMap, parse_properties};
-use seedlog_net::{settings_file::client_properties, text_file::read_text};
+use seedlog_net::{settings_file::client_properties, text_file::{read_properties, read_text}};
 
 use super::{Tool, ToolError, usage};
 
@@ -103,26 +101,28 @@ impl Flags {
             .collect()
     }
 
-    /// Takes a flag that names a file of changes, and returns its text. Like Kafka, it accepts no byte order mark.
+    /// Takes a flag that names a file of changes, and returns its text.
     pub(crate) fn file(&mut self, name: &str) -> Result<Option<String>, ToolError> {
         self.value(name)?
-            .map(|path: PathBuf| read_changes(&path).map_err(|error| unreadable(&path, &error)))
+            .map(|path: PathBuf| read_text(&path).map_err(|error| unreadable(&path, &error)))
             .transpose()
     }
 
     /// Takes a flag that names a properties file.
     pub(crate) fn properties(&mut self, name: &str) -> Result<OverrideMap, ToolError> {
-        let read = |path: PathBuf| read_text(&path).map_err(|error| unreadable(&path, &error));
-        let text = self.value(name)?.map(read).transpose()?;
-        parse_file(&text.unwrap_or_default(), name, client_properties)
+        parse_file(&self.properties_text(name)?, name, client_properties)
     }
 
     /// Takes a flag that names a file of dynamic configs.
     pub(crate) fn configs(&mut self, name: &str) -> Result<OverrideMap, ToolError> {
-        let text = self.file(name)?.unwrap_or_default();
-        parse_file(&text, name, |it| {
+        parse_file(&self.properties_text(name)?, name, |it| {
             parse_configs(it).map(OverrideMap::from_iter)
         })
+    }
+
+    fn properties_text(&mut self, name: &str) -> Result<String, ToolError> {
+        let read = |path: PathBuf| read_properties(&path).map_err(|error| unreadable(&path, &error));
+        Ok(self.value(name)?.map(read).transpose()?.unwrap_or_default())
     }
 
     pub(crate) fn required(&mut self, name: &str) -> Result<String, ToolError> {
@@ -160,22 +160,6 @@ impl Flags {
 
 fn unreadable(path: &Path, error: &io::Error) -> ToolError {
     usage(format!("cannot read {}: {error}", path.display()))
-}
-
-fn read_changes(path: &Path) -> io::Result<String> {
-    const BYTES_MAX: u64 = 16 << 20;
-    let (mut file, mut bytes) = (File::open(path)?.take(BYTES_MAX), Vec::new());
-    file.read_to_end(&mut bytes)?;
-    if file.limit() == 0 {
-        return Err(io::Error::other("the file exceeds the limit of 16 MiB"));
-    }
-    if bytes.starts_with("\u{feff}".as_bytes()) || bytes.contains(&0) {
-        return Err(io::Error::other(
-            "save it as UTF-8 without a byte order mark",
-        ));
-    }
-    let latin_1 = |error: FromUtf8Error| error.as_bytes().iter().copied().map(char::from).collect();
-    Ok(String::from_utf8(bytes).unwrap_or_else(latin_1))
 }
 
 /// Parses the file of a flag. Java rejects a malformed `\u` escape, as in `C:\users`, unless it is in a comment.

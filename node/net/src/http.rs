@@ -1,114 +1,148 @@
-//! One HTTP request over a Kafka client's socket, so that all `ssl.*` properties apply. It follows no redirect and uses no proxy.
+//! The HTTP client for token issuers, schema registries and object stores. It blocks, follows no redirect and uses no proxy.
+//!
+//! TLS is a connector of ours, because ureq's own cannot take the rustls config that Kafka's `ssl.*` properties describe.
 
-use std::{convert::Infallible, future::poll_fn, io, pin::Pin};
-
-use hyper::{
-    Request, StatusCode, Uri, body::Body as _, client::conn::http1, header, http::request::Builder,
-};
-use hyper_util::rt::TokioIo;
-use seedlog_wire::client::Address;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
-
-use crate::{
-    client::Transport,
-    tls::{self, Connector},
+use std::{
+    io::{self, Read as _, Write as _},
+    sync::Arc,
+    time::Duration,
 };
 
-const CHUNK_BYTES: usize = 16 << 10;
+use rustls::{ClientConfig, ClientConnection, StreamOwned, pki_types::ServerName};
+use ureq::{
+    Agent, Error,
+    config::ConfigBuilder,
+    http::{StatusCode, request::Builder},
+    typestate::AgentScope,
+    unversioned::{
+        resolver::DefaultResolver,
+        transport::{Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector, Transport, TransportAdapter},
+    },
+};
 
-/// Returns the response's status and its body of at most `bytes_max`. `head` has the method and the caller's headers.
-pub async fn send(
-    uri: &Uri,
-    tls: Option<Connector>,
+use crate::tls::{self, explain, rejection};
+
+/// Returns the response's status and its body of at most `bytes_max`. `head` has the URL, the method and the caller's headers.
+pub fn send(
     head: Builder,
-    body: String,
-    bytes_max: usize,
+    body: Option<String>,
+    tls: Option<&tls::Connector>,
+    timeout: Duration,
+    bytes_max: u64,
 ) -> io::Result<(StatusCode, Vec<u8>)> {
-    let authority = uri
-        .authority()
-        .ok_or_else(|| io::Error::other("the URL has no host"))?;
-    let default_port = if tls.is_some() { 443 } else { 80 };
-    let address = Address::new(
-        authority.host().trim_matches(['[', ']']),
-        uri.port_u16().unwrap_or(default_port),
-    );
-    let request = head
-        .uri(uri.path_and_query().map_or("/", |it| it.as_str()))
-        .header(header::HOST, authority.as_str())
-        .header(header::USER_AGENT, "seedlog")
-        .body(body)
-        .map_err(io::Error::other)?;
-    let transport = Transport::connect(&address, tls).await?;
-    let (near, far) = tokio::io::duplex(CHUNK_BYTES);
-    tokio::select! {
-        response = exchange(near, request, bytes_max) => response,
-        Err(error) = relay(&transport, far) => Err(error),
+    let settings = Agent::config_builder().timeout_global(Some(timeout));
+    let agent = agent(settings, tls.map(tls::Connector::current));
+
+    let exchange = || {
+        let response = match body {
+            Some(body) => agent.run(head.body(body)?)?,
+            None => agent.run(head.body(())?)?,
+        };
+        let (head, body) = response.into_parts();
+        let body = body.into_with_config().limit(bytes_max).read_to_vec()?;
+        Ok((head.status, body))
+    };
+    exchange().map_err(|error| match error {
+        Error::Timeout(_) => io::Error::other(format!("no response within {timeout:?}")),
+        Error::BodyExceedsLimit(_) => io::Error::other(format!("the response exceeds {bytes_max} bytes")),
+        other => describe(other),
+    })
+}
+
+/// Makes a client that keeps its connections. Without `tls`, it refuses an `https` URL.
+#[must_use]
+pub fn agent(settings: ConfigBuilder<AgentScope>, tls: Option<Arc<ClientConfig>>) -> Agent {
+    let settings = settings.http_status_as_error(false).max_redirects(0).proxy(None).user_agent("seedlog");
+    let connector = ().chain(TcpConnector::default()).chain(TlsConnector(tls));
+    Agent::with_parts(settings.build(), connector, DefaultResolver::default())
+}
+
+/// Words a failure without quoting the URL or the response, which may hold a secret. A TLS failure is a [`rejection`].
+#[must_use]
+pub fn describe(error: Error) -> io::Error {
+    let text = match error {
+        Error::Io(error) => {
+            let tls = error.get_ref().and_then(|it| it.downcast_ref());
+            return tls.map(explain).map_or(error, rejection);
+        }
+        Error::Timeout(_) => "the request timed out",
+        Error::HostNotFound => "host not found",
+        Error::ConnectionFailed => "connection failed",
+        _ => "invalid HTTP request or response",
+    };
+    io::Error::other(text)
+}
+
+#[derive(Debug)]
+struct TlsConnector(Option<Arc<ClientConfig>>);
+
+impl<Tcp: Transport> Connector<Tcp> for TlsConnector {
+    type Out = Either<Tcp, TlsTransport>;
+
+    fn connect(&self, details: &ConnectionDetails<'_>, tcp: Option<Tcp>) -> Result<Option<Self::Out>, Error> {
+        let tcp = tcp.ok_or(Error::ConnectionFailed)?;
+        if !details.needs_tls() {
+            return Ok(Some(Either::A(tcp)));
+        }
+
+        let config = self.0.clone().ok_or(Error::TlsRequired)?;
+        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| rejection(format!("{host} is not a valid TLS server name")))?;
+        let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;
+
+        let mut socket = TransportAdapter::new(tcp.boxed(), details.current_time.clone());
+        socket.set_timeout(details.timeout);
+        session.complete_io(&mut socket)?;
+
+        let settings = details.config;
+        Ok(Some(Either::B(TlsTransport {
+            stream: StreamOwned::new(session, socket),
+            buffers: LazyBuffers::new(settings.input_buffer_size(), settings.output_buffer_size()),
+        })))
     }
 }
 
-async fn exchange(
-    stream: DuplexStream,
-    request: Request<String>,
-    bytes_max: usize,
-) -> io::Result<(StatusCode, Vec<u8>)> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(io::Error::other)?;
-    let response = async {
-        let mut response = sender
-            .send_request(request)
-            .await
-            .map_err(io::Error::other)?;
-        let mut body = Vec::new();
-        while let Some(frame) =
-            poll_fn(|context| Pin::new(response.body_mut()).poll_frame(context)).await
-        {
-            body.extend(
-                frame
-                    .map_err(io::Error::other)?
-                    .into_data()
-                    .unwrap_or_default(),
-            );
-            if body.len() > bytes_max {
-                return Err(io::Error::other(format!(
-                    "the response exceeds {bytes_max} bytes"
-                )));
-            }
-        }
-        Ok((response.status(), body))
-    };
-    tokio::select! {
-        biased;
-        response = response => response,
-        Err(error) = connection => Err(io::Error::other(error)),
+struct TlsTransport {
+    stream: StreamOwned<ClientConnection, TransportAdapter>,
+    buffers: LazyBuffers,
+}
+
+/// Shows no session key and no buffered request.
+impl std::fmt::Debug for TlsTransport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("TlsTransport")
     }
 }
 
-/// Moves bytes between hyper and the socket, whose TLS is not a tokio stream.
-async fn relay(transport: &Transport, stream: DuplexStream) -> io::Result<Infallible> {
-    let (mut requests, mut responses) = tokio::io::split(stream);
-    let send = async {
-        let mut chunk = vec![0; CHUNK_BYTES];
-        while let count @ 1.. = requests.read(&mut chunk).await? {
-            let mut rest = &chunk[..count];
-            while !rest.is_empty() {
-                rest = &rest[transport.write(rest).await?..];
-            }
-        }
-        Ok(())
-    };
-    let receive = async {
-        loop {
-            let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-            match transport.read(&mut chunk).await {
-                Err(error) if tls::is_rejection(&error) => return Err(error),
-                // hyper decides whether the response was complete.
-                Err(_) => return responses.shutdown().await,
-                Ok(()) if responses.write_all(&chunk).await.is_err() => return Ok(()),
-                Ok(()) => {}
-            }
-        }
-    };
-    tokio::try_join!(send, receive)?;
-    std::future::pending().await
+impl Transport for TlsTransport {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
+        self.stream.sock.set_timeout(timeout);
+        self.stream.write_all(&self.buffers.output()[..amount])?;
+        // A write returns before the socket's error does.
+        Ok(self.stream.flush()?)
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
+        self.stream.sock.set_timeout(timeout);
+        let count = match self.stream.read(self.buffers.input_append_buf()) {
+            // Many servers close without TLS's goodbye. HTTP's own framing tells whether the response was complete.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+            result => result?,
+        };
+        self.buffers.input_appended(count);
+        Ok(count > 0)
+    }
+
+    fn is_open(&mut self) -> bool {
+        self.stream.sock.get_mut().is_open()
+    }
+
+    fn is_tls(&self) -> bool {
+        true
+    }
 }

@@ -11,7 +11,7 @@ pub use seedlog_wire::{
     security::jaas::CURLY_QUOTES,
 };
 
-use crate::{text_file::read_text, tls};
+use crate::{text_file::read_properties, tls};
 
 /// A line with one of these prefixes must not be ignored.
 const SECURITY_PREFIXES: [&str; 4] = ["listener.name.", "sasl.", "security.", "ssl."];
@@ -153,7 +153,7 @@ pub fn client_properties(text: &str) -> Result<OverrideMap, String> {
 
 /// Reads a file with [`client_properties`]. The error names the file.
 pub fn read_client_properties(path: &Path) -> Result<OverrideMap, String> {
-    let text = read_text(path).map_err(|error| error.to_string());
+    let text = read_properties(path).map_err(|error| error.to_string());
     text.and_then(|text| client_properties(&text))
         .map_err(|error| format!("cannot read {}: {error}", path.display()))
 }

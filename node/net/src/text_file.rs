@@ -1,56 +1,76 @@
-//! Reads text files in the encodings that people save them in.
+//! Reads small text files: UTF-8, or UTF-16 with a byte order mark.
 
 use std::{
+    borrow::Cow,
     fs::File,
     io::{self, Read as _},
     path::Path,
 };
 
+use seedlog_wire::properties::parse_properties;
+
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// Reads a small text file.
+/// Drops a byte order mark and follows it. Invalid bytes become U+FFFD, and the flag says whether there were any.
+#[must_use]
+pub fn decode(bytes: &[u8]) -> (Cow<'_, str>, bool) {
+    let (text, _, has_errors) = encoding_rs::UTF_8.decode(bytes);
+    (text, has_errors)
+}
+
+/// Reads a file, all of which must be valid text.
 pub fn read_text(path: &Path) -> io::Result<String> {
+    read(path, |text| {
+        let mut lines = text.lines().flat_map(|line| line.split('\r'));
+        lines.position(is_garbled).map(|index| index + 1)
+    })
+}
+
+/// Reads a properties file, whose comments may be in any encoding.
+pub fn read_properties(path: &Path) -> io::Result<String> {
+    read(path, |text| {
+        let mut properties = parse_properties(text).into_iter();
+        let garbled = properties.find(|it| is_garbled(&it.name) || is_garbled(&it.value));
+        garbled.map(|it| it.line)
+    })
+}
+
+/// `first_invalid_line` finds where invalid bytes matter. Two passwords that differ only in such bytes must not become one.
+fn read(path: &Path, first_invalid_line: fn(&str) -> Option<usize>) -> io::Result<String> {
     let mut bytes = Vec::new();
     let mut file = File::open(path)?.take(FILE_BYTES_MAX);
     file.read_to_end(&mut bytes)?;
     if file.limit() == 0 {
         return Err(io::Error::other("the file exceeds the limit of 16 MiB"));
     }
-    let text = decode(&bytes);
+
+    let (text, has_errors) = decode(&bytes);
     if text.contains('\0') {
-        return Err(io::Error::other(
-            "the file contains NUL bytes; save it as UTF-8 text",
-        ));
+        return Err(io::Error::other("the file contains NUL bytes; save it as UTF-8 text"));
     }
-    Ok(text)
+    if has_errors && let Some(line) = first_invalid_line(&text) {
+        return Err(io::Error::other(format!("line {line} is not UTF-8; save the file as UTF-8")));
+    }
+    Ok(text.into_owned())
 }
 
-/// Removes the byte order mark, and the final line end and blank lines, that an editor or `echo` adds to a secret.
+/// Returns whether [`decode`] has replaced bytes of this text.
+#[must_use]
+pub fn is_garbled(text: &str) -> bool {
+    text.contains(char::REPLACEMENT_CHARACTER)
+}
+
+/// Reads a variable as [`read_text`] would read the file that it was filled from, as a Kubernetes Secret often is.
+#[must_use]
+pub fn read_variable(name: &str) -> Option<String> {
+    let value = std::env::var(name).ok()?;
+    Some(decode(value.as_bytes()).0.into_owned())
+}
+
+/// Removes the final line end and blank lines that an editor or `echo` adds to a secret.
 #[must_use]
 pub fn bare(secret: &str) -> &str {
-    let secret = secret.trim_start_matches('\u{feff}');
     let last = secret.trim_end().len();
     let blanks = secret[last..].find(['\r', '\n']);
     blanks.map_or(secret, |blanks| &secret[..last + blanks])
-}
-
-/// Kafka always reads Latin-1. Here a line that is valid UTF-8 is read as such, which Latin-1 words practically never are.
-#[must_use]
-pub fn decode(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    let line = |line: &[u8]| match str::from_utf8(line) {
-        Ok(text) => text.to_owned(),
-        Err(_) => line.iter().copied().map(char::from).collect(),
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => rest
-            .split_inclusive(|byte| b"\r\n".contains(byte))
-            .map(line)
-            .collect(),
-    }
 }

@@ -95,10 +95,13 @@ fn every_encoding_and_line_end_gives_the_same_settings() {
     for end in ["\n", "\r\n", "\r"] {
         let text = lines.join(end);
         let marked = format!("\u{feff}{text}");
+        let latin_1 = |text: &str| Vec::from_iter(text.chars().map(|it| u8::try_from(it).unwrap()));
+        fs::write(&file, latin_1(&text)).unwrap();
+        let error = NodeConfig::load(&file, &[]).unwrap_err().to_string();
+        assert!(error.contains("line 1 is not UTF-8"), "{error}");
+
         let encodings: [Vec<u8>; 5] = [
-            text.chars()
-                .map(|character| character.try_into().unwrap())
-                .collect(),
+            [latin_1(&format!("# größer{end}")), text.clone().into()].concat(),
             marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
             marked.into(),

@@ -1,8 +1,11 @@
 //! Converts the image to snapshot records, and hashes it.
 
+use std::hash::Hasher as _;
+
+use fnv::FnvHasher;
+
 use super::MetadataImage;
 use crate::controller::Capability;
-use crate::fnv::Fnv;
 use crate::{
     controller::records::{
         ClusterIdV1, ConfigV1, FeatureLevelV1, GroupConfigV1, METADATA_VERSION, ProducerIdsV1,
@@ -24,8 +27,8 @@ impl MetadataImage {
     /// the same record versions.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
-        let mut hash = Fnv::default();
-        self.for_each_record(&mut |record| hash.add(&record.encode().unwrap_or_default()));
+        let mut hash = FnvHasher::default();
+        self.for_each_record(&mut |record| hash.write(&record.encode().unwrap_or_default()));
         hash.finish()
     }
 

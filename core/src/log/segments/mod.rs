@@ -4,10 +4,9 @@ mod deletion;
 mod files;
 mod indexes;
 
-use std::{
-    collections::BTreeMap,
-    ops::{Deref, Range},
-};
+use std::{collections::BTreeMap, ops::{Deref, Range}, hash::Hasher as _};
+
+use fnv::FnvHasher;
 
 pub use self::deletion::set_aside_name;
 pub(super) use self::{
@@ -27,7 +26,6 @@ use super::{
 };
 use crate::{
     event::Event,
-    fnv::Fnv,
     ids::{Offset, TopicPartition},
     storage::{FileOp, FilePath, WriteData},
 };
@@ -312,9 +310,9 @@ fn jitter(partition: &TopicPartition, base: Offset, jitter_ms: i64) -> i64 {
     if jitter_ms <= 0 {
         return 0;
     }
-    let mut hash = Fnv::default();
-    hash.add(partition.topic.as_str().as_bytes());
-    hash.add(&partition.partition.to_be_bytes());
-    hash.add(&base.to_be_bytes());
+    let mut hash = FnvHasher::default();
+    hash.write(partition.topic.as_str().as_bytes());
+    hash.write(&partition.partition.to_be_bytes());
+    hash.write(&base.to_be_bytes());
     (hash.finish() % jitter_ms.cast_unsigned()).cast_signed()
 }

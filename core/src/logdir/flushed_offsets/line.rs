@@ -1,5 +1,7 @@
 //! Encodes one line of the flushed offset checkpoint: topic id, partition, offset, checksum.
 
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+
 use crate::ids::{Offset, TopicIdPartition, Uuid};
 
 /// Includes the newline.
@@ -25,7 +27,8 @@ pub(super) fn encode(line: &Option<(TopicIdPartition, Offset)>) -> [u8; LINE_BYT
         return text;
     };
     let (covered, checksum) = text.split_at_mut(COVERED_BYTES);
-    put_base64(covered, topic_id);
+    let id = URL_SAFE_NO_PAD.encode_slice(topic_id.0, covered);
+    id.expect("a line has room for an id");
     put_decimal(&mut covered[..PARTITION_END], partition.into());
     put_decimal(&mut covered[..OFFSET_END], offset);
     let crc = crc32c::crc32c(covered);
@@ -33,16 +36,6 @@ pub(super) fn encode(line: &Option<(TopicIdPartition, Offset)>) -> [u8; LINE_BYT
         *digit = DIGITS[((crc >> (4 * nibble)) & 0xf) as usize];
     }
     text
-}
-
-/// Writes the 22 characters of an id, at a third of the cost of a general encoder.
-fn put_base64(field: &mut [u8], id: Uuid) {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let mut bits = u128::from_be_bytes(id.0);
-    for character in &mut field[..22] {
-        *character = ALPHABET[(bits >> 122) as usize];
-        bits <<= 6;
-    }
 }
 
 /// Right-aligns a number in `field`.

@@ -1,5 +1,6 @@
 //! The formatter of `kafka-console-consumer`, and its deserializers.
 
+use encoding_rs::{UTF_16BE, UTF_16LE, mem::decode_latin1};
 use seedlog_commands::{
     consume::{ConsoleFormat, Deserializer},
     java::decimal,
@@ -116,15 +117,10 @@ fn string(properties: &mut OverrideMap, field: &str) -> Result<Deserializer, Too
     Ok(
         match charset.to_uppercase().replace(['-', '_'], "").as_str() {
             "UTF8" => |bytes| Some(String::from_utf8_lossy(bytes).into_owned()),
-            "ISO88591" | "LATIN1" => |bytes| Some(bytes.iter().copied().map(char::from).collect()),
-            "UTF16BE" => |bytes| Some(utf16(bytes, u16::from_be_bytes)),
-            "UTF16LE" => |bytes| Some(utf16(bytes, u16::from_le_bytes)),
-            "UTF16" => |bytes| {
-                Some(match bytes {
-                    [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-                    [0xfe, 0xff, rest @ ..] | rest => utf16(rest, u16::from_be_bytes),
-                })
-            },
+            "ISO88591" | "LATIN1" => |bytes| Some(decode_latin1(bytes).into_owned()),
+            "UTF16BE" => |bytes| Some(UTF_16BE.decode_without_bom_handling(bytes).0.into_owned()),
+            "UTF16LE" => |bytes| Some(UTF_16LE.decode_without_bom_handling(bytes).0.into_owned()),
+            "UTF16" => |bytes| Some(UTF_16BE.decode(bytes).0.into_owned()),
             _ => {
                 return Err(usage(format!(
                     "the encoding {charset} is not supported; UTF-8, UTF-16 and ISO-8859-1 are"
@@ -132,16 +128,6 @@ fn string(properties: &mut OverrideMap, field: &str) -> Result<Deserializer, Too
             }
         },
     )
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
-    let (pairs, odd) = bytes.as_chunks();
-    let units = pairs
-        .iter()
-        .copied()
-        .map(unit)
-        .chain(odd.iter().map(|_| 0xfffd));
-    String::from_utf16_lossy(&Vec::from_iter(units))
 }
 
 fn escaped_byte(byte: u8) -> String {

@@ -1,10 +1,10 @@
 //! A `file`, `http` or `https` URL of an issuer. Errors quote no response, which may hold a token.
 
-use std::{io, path::PathBuf, time::Duration};
+use std::{io, path::PathBuf, thread, time::Duration};
 
-use hyper::{Request, StatusCode, Uri, header};
 use seedlog_wire::properties::OverrideMap;
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::{sync::oneshot, task::spawn_blocking, time::timeout};
+use ureq::http::{Request, StatusCode, Uri, header};
 
 use crate::{
     http,
@@ -13,7 +13,7 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-const BODY_BYTES_MAX: usize = 1 << 20;
+const BODY_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub enum Endpoint {
@@ -76,16 +76,20 @@ impl Endpoint {
 
 impl Http {
     async fn request(&self, form: Option<&Form>) -> io::Result<String> {
-        let mut request = Request::builder().header(header::ACCEPT, "application/json");
+        let mut request = Request::get(&self.uri).header(header::ACCEPT, "application/json");
         if let Some(form) = form {
             request = request
                 .method("POST")
                 .header(header::AUTHORIZATION, &form.authorization)
                 .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
         }
-        let body = form.map(|it| it.body.clone()).unwrap_or_default();
-        let (status, body) =
-            http::send(&self.uri, self.tls.clone(), request, body, BODY_BYTES_MAX).await?;
+
+        // Not a blocking task, for which a runtime would wait when it shuts down.
+        let (body, tls) = (form.map(|it| it.body.clone()), self.tls.clone());
+        let (sender, response) = oneshot::channel();
+        thread::Builder::new().spawn(move || sender.send(http::send(request, body, tls.as_ref(), TIMEOUT, BODY_BYTES_MAX)))?;
+        let (status, body) = response.await.map_err(io::Error::other)??;
+
         let text = format!("the issuer responded with status {status}");
         match status {
             StatusCode::OK => String::from_utf8(body).map_err(io::Error::other),

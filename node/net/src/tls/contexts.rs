@@ -140,6 +140,10 @@ impl Connector {
         .map(Self)
     }
 
+    pub(crate) fn current(&self) -> Arc<ClientConfig> {
+        self.0.current()
+    }
+
     pub fn reload(&self, dynamic: &OverrideMap) {
         self.0.reload(dynamic, "client");
     }

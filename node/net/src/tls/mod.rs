@@ -17,7 +17,7 @@ mod stream;
 mod trust;
 mod verifier;
 
-pub(crate) use self::stores::own_subject;
+pub(crate) use self::{stores::own_subject, stream::explain};
 pub use self::{
     configs::server as server_config,
     contexts::{Connector, Reloading},

@@ -1,12 +1,13 @@
 //! Key stores and trust stores, in PEM, PKCS#12 or JKS. The content decides the format. Errors never quote it.
 
-use std::{collections::BTreeMap, fs::File, io::Read};
+use std::{borrow::Cow, collections::BTreeMap, fs::File, io::Read};
 
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy, error::Error as Pkcs12Error};
 use pkcs8::der::Decode as _;
 use pkcs12::pfx::Pfx;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
+use crate::text_file::decode;
 use super::{
     jks::{Jks, JksError},
     key_choice::{Candidate, choose},
@@ -49,7 +50,7 @@ pub struct Sources {
 }
 
 enum Store<'a> {
-    Pem(&'a str),
+    Pem(Cow<'a, str>),
     Pkcs12(KeyStore),
     Jks(Jks<'a>),
 }
@@ -92,10 +93,6 @@ impl Sources {
                     "ssl.{store}.location: {path} exceeds {FILE_BYTES_MAX} bytes"
                 ));
             }
-            // PEM text in UTF-16, as Windows PowerShell saves it. No binary store begins like this.
-            if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes[..] {
-                bytes = crate::text_file::decode(&bytes).into_bytes();
-            }
             sources.files.insert(store, bytes);
         }
         Ok(sources)
@@ -115,12 +112,13 @@ impl Sources {
             self.get("ssl.keystore.certificate.chain"),
             self.get("ssl.keystore.key"),
         );
-        let (chain, key) = match (self.open("keystore", Pkcs12ImportPolicy::Strict)?, inline) {
+        let store = self.open("keystore", Pkcs12ImportPolicy::Strict)?;
+        let (chain, key) = match (&store, inline) {
             (None, (None, None)) => return Ok(None),
             (None, (Some(chain), Some(key))) => (chain, key),
-            (Some(Store::Pem(text)), (None, None)) => (text, text),
-            (Some(Store::Jks(store)), (None, None)) => return self.jks_identity(&store, side).map(Some),
-            (Some(Store::Pkcs12(store)), (None, None)) => return self.pkcs12_identity(&store, side).map(Some),
+            (Some(Store::Pem(text)), (None, None)) => (&**text, &**text),
+            (Some(Store::Jks(store)), (None, None)) => return self.jks_identity(store, side).map(Some),
+            (Some(Store::Pkcs12(store)), (None, None)) => return self.pkcs12_identity(store, side).map(Some),
             _ => return Err("set either ssl.keystore.location, or both ssl.keystore.key and ssl.keystore.certificate.chain".to_owned()),
         };
         let keys = pem::keys(chain, key, self.get("ssl.key.password"))?;
@@ -135,9 +133,8 @@ impl Sources {
             self.get("ssl.truststore.certificates"),
         ) {
             (None, None) => return Ok(None),
-            (None, Some(text)) | (Some(Store::Pem(text)), None) => {
-                pem::certificates(text, "trust store")?
-            }
+            (None, Some(text)) => pem::certificates(text, "trust store")?,
+            (Some(Store::Pem(text)), None) => pem::certificates(&text, "trust store")?,
             (Some(Store::Jks(store)), None) => store.trusted(),
             (Some(Store::Pkcs12(store)), None) => self.trusted_entries(store)?,
             (Some(_), Some(_)) => {
@@ -222,7 +219,7 @@ impl Sources {
                 opened.map_err(|error| self.jks_error(store, &error))?,
             )));
         }
-        if let Ok(text) = str::from_utf8(bytes) {
+        if let (text, false) = decode(bytes) {
             return Ok(Some(Store::Pem(text)));
         }
         let password = self.get(&format!("ssl.{store}.password")).unwrap_or("");

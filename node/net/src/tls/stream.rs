@@ -258,7 +258,7 @@ pub fn is_rejection(error: &io::Error) -> bool {
 }
 
 /// Adds the remedy to errors that are common with certificates made for Java.
-pub(super) fn explain(error: &Error) -> String {
+pub(crate) fn explain(error: &Error) -> String {
     if matches!(
         error,
         Error::InvalidMessage(InvalidMessage::InvalidContentType)

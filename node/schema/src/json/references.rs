@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, ptr, rc::Rc};
 
+use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use super::traversal::Work;
@@ -146,7 +147,7 @@ impl<'a> Resolver<'a> {
     pub(super) fn resolve(&mut self, from: &Value, reference: &str) -> Result<&'a Value, Error> {
         let scope = self.scope(from).clone();
         let (uri, fragment) = split(reference);
-        let fragment = percent_decoded(fragment);
+        let fragment = percent_decode_str(fragment).decode_utf8_lossy();
         let target = if uri.is_empty() {
             // Some generators give each subschema an id, yet write pointers from the document's root.
             self.find(scope.resource, &fragment)
@@ -222,18 +223,4 @@ fn join(base: &str, uri: &str) -> Rc<str> {
         segments.push("");
     }
     format!("{origin}/{}", segments.join("/")).into()
-}
-
-fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let escape = part
-            .split_at_checked(2)
-            .and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

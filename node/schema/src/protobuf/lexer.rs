@@ -15,7 +15,7 @@ pub(super) struct Lexer<'a> {
 impl<'a> Lexer<'a> {
     /// Splits the text, drops comments and checks the nesting limit.
     pub(super) fn new(text: &'a str) -> Result<Self, Error> {
-        let mut rest = text.trim_start_matches('\u{feff}');
+        let mut rest = text;
         let mut tokens = Vec::new();
         let mut open = Vec::new();
         let mut line = 1;

@@ -4,7 +4,7 @@ use std::{env, path::Path};
 
 use regex_lite::{Captures, Regex};
 use seedlog_core::config::{OverrideMap, broker_key, broker_keys, parse_properties};
-use seedlog_net::text_file::bare;
+use seedlog_net::text_file::{bare, read_properties, read_variable};
 
 use super::{Problems, items, read_text};
 
@@ -127,10 +127,10 @@ fn is_security(name: &str) -> bool {
 fn look_up(class: &str, path: &Path, key: &str) -> Result<String, String> {
     match class.strip_prefix(PACKAGE) {
         Some("EnvVarConfigProvider") => {
-            env::var(key).map_err(|_| "the variable is unset or not UTF-8".to_owned())
+            read_variable(key).ok_or_else(|| "the variable is unset or not UTF-8".to_owned())
         }
         Some("FileConfigProvider") => {
-            let text = read_text(path).map_err(|error| error.to_string())?;
+            let text = read_properties(path).map_err(|error| error.to_string())?;
             let found = parse_properties(&text)
                 .into_iter()
                 .rfind(|it| it.name == key);

@@ -199,12 +199,9 @@ async fn read(mut body: Incoming) -> Result<String> {
 
 /// Honours a byte order mark, as Windows editors and PowerShell write it.
 fn decode(body: &[u8]) -> Result<String> {
-    match encoding_rs::UTF_8.decode(body) {
-        (text, _, false) => Ok(text.into_owned()),
-        (_, encoding, true) => Err(failure(
-            400,
-            format!("The body is not valid {}.", encoding.name()),
-        )),
+    match seedlog_net::text_file::decode(body) {
+        (text, false) => Ok(text.into_owned()),
+        (_, true) => Err(failure(400, "The body is not valid UTF-8.")),
     }
 }
 

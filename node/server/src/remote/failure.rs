@@ -65,15 +65,7 @@ impl Failure {
     }
 
     pub(super) fn transport(error: impl Into<ureq::Error>) -> Self {
-        match error.into() {
-            ureq::Error::Io(error) => Self::Other(error.to_string()),
-            ureq::Error::Rustls(error) => Self::Other(error.to_string()),
-            ureq::Error::Timeout(_) => "the request timed out".into(),
-            ureq::Error::HostNotFound => "host not found".into(),
-            ureq::Error::ConnectionFailed => "connection failed".into(),
-            // The others can quote the URL or the response.
-            _ => "invalid HTTP request or response".into(),
-        }
+        Self::Other(seedlog_net::http::describe(error.into()).to_string())
     }
 
     /// Names a source of credentials, whose failure must never pass for a missing object.

@@ -1,4 +1,4 @@
-//! The HTTP client of the store and of the sources of its credentials.
+//! The CA certificates, connections and timeouts with which the store and the sources of its credentials are reached.
 
 use std::{
     io::Read,
@@ -7,11 +7,10 @@ use std::{
     time::Duration,
 };
 
-use rustls::pki_types::CertificateDer;
+use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::CertificateDer};
 use ureq::{
     Agent, AsSendBody, Body,
     http::{Response, request::Builder},
-    tls::{Certificate, RootCerts, TlsConfig},
 };
 
 use super::{THREADS, Variables, failure::Failure};
@@ -76,25 +75,20 @@ impl Client {
     }
 }
 
-#[expect(deprecated, reason = "ring is the provider that TLS already links")]
 fn agent(authorities: &[CertificateDer<'_>]) -> Agent {
-    let authorities = authorities
-        .iter()
-        .map(|der| Certificate::from_der(der).to_owned());
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .root_certs(RootCerts::from(authorities))
-        .build();
-    Agent::config_builder()
-        .tls_config(tls)
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .proxy(None)
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(authorities.iter().cloned());
+    let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+
+    let settings = Agent::config_builder()
         .max_idle_connections(THREADS)
         .max_idle_connections_per_host(THREADS)
-        .timeout_connect(Some(CONNECT_TIMEOUT))
-        .build()
-        .new_agent()
+        .timeout_connect(Some(CONNECT_TIMEOUT));
+    seedlog_net::http::agent(settings, Some(Arc::new(tls)))
 }
 
 pub(super) fn read_at_most(body: impl Read, limit: u64) -> Result<Vec<u8>, Failure> {

@@ -24,7 +24,7 @@ use seedlog_core::{
     config::{OverrideMap, broker_keys},
     remote::{StoreError, StoreOp, StoreResult},
 };
-use seedlog_net::text_file::bare;
+use seedlog_net::text_file::{bare, read_variable};
 
 use self::{directory::Directory, failure::Failure, s3::S3};
 
@@ -57,7 +57,7 @@ impl ObjectStore {
     pub fn from_properties(properties: &OverrideMap) -> Result<Option<Self>, String> {
         Self::with_variables(properties, &|name| {
             // A Kubernetes Secret that was made from a file brings that file's line end.
-            let value = std::env::var(name).ok()?;
+            let value = read_variable(name)?;
             Some(bare(&value).to_owned()).filter(|it| !it.is_empty())
         })
     }

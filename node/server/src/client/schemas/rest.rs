@@ -2,16 +2,16 @@
 
 use std::{cell::Cell, fmt::Display, io, panic, thread, time::Duration};
 
-use hyper::{Request, Uri};
 use seedlog_net::http;
 use serde_json::Value;
 use tokio::{runtime, time::timeout};
+use ureq::http::{Request, Uri};
 
 use super::settings::{Credentials, RegistrySettings};
 use crate::tls::Connector;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-const RESPONSE_BYTES_MAX: usize = 16 << 20;
+const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 
 /// An invalid setting, an unreachable registry or its error response.
 #[derive(Debug, thiserror::Error)]
@@ -134,25 +134,18 @@ impl Server {
 
     /// Returns the status and the body, which is null unless it is JSON.
     fn send(&self, path: &str, body: Option<&Value>) -> io::Result<(u16, Value)> {
-        let uri = format!("{}{path}", self.url)
-            .parse()
-            .map_err(io::Error::other)?;
-        let exchange = async {
-            let mut head = Request::builder().header("accept", MEDIA_TYPE);
-            if let Some(credentials) = &self.credentials {
-                head = head.header("authorization", credentials.header().await?);
-            }
-            if body.is_some() {
-                head = head.method("POST").header("content-type", MEDIA_TYPE);
-            }
-            let body = body.map(Value::to_string).unwrap_or_default();
-            http::send(&uri, self.tls.clone(), head, body, RESPONSE_BYTES_MAX).await
-        };
-        let runtime = runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        let (status, bytes) =
-            runtime.block_on(async { timeout(self.timeout, exchange).await })??;
+        let mut head = Request::get(format!("{}{path}", self.url)).header("accept", MEDIA_TYPE);
+        if let Some(credentials) = &self.credentials {
+            let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+            let header = runtime.block_on(async { timeout(self.timeout, credentials.header()).await })??;
+            head = head.header("authorization", header);
+        }
+        if body.is_some() {
+            head = head.method("POST").header("content-type", MEDIA_TYPE);
+        }
+
+        let body = body.map(Value::to_string);
+        let (status, bytes) = http::send(head, body, self.tls.as_ref(), self.timeout, RESPONSE_BYTES_MAX)?;
         Ok((
             status.as_u16(),
             serde_json::from_slice(&bytes).unwrap_or_default(),
