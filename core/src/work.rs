@@ -1,11 +1,10 @@
 //! Counts the work of a turn in unit tests; other builds do nothing.
 //!
-//! [`BTreeMap`](crate::sorted::BTreeMap) and its set count their own lookups and scans. Mark here the scans of any other collection
-//! that grows with the cluster. `broker/tests/turns` compares the counts of a small and a large broker.
+//! There, `BTreeMap` and `BTreeSet` count their own lookups and scans; see `core/tests/unit/counting-std`. Mark here the scans of any
+//! other collection that grows with the cluster. `broker/tests/turns` compares the counts of a small and a large broker.
 
 #[cfg(test)]
-#[path = "../tests/unit/visits.rs"]
-pub(crate) mod visits;
+pub(crate) use std::visits;
 
 pub(crate) fn visited<I: Iterator>(entries: I) -> impl Iterator<Item = I::Item> {
     #[cfg(test)]

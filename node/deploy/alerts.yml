@@ -67,7 +67,12 @@ groups:
         expr: max(seedlog_condition{kind="deny_ineffective"}) == 1
         for: 1m
         annotations:
-          description: A stored DENY ACL denies nothing. Replace it, or finish the upgrade. Run seedlog cluster status for details.
+          description: A stored DENY ACL denies nothing. Replace it. Run seedlog cluster status for details.
+      - alert: SeedlogReleaseTooOld
+        expr: max(seedlog_condition{kind="release_too_old"}) == 1
+        for: 1m
+        annotations:
+          description: A node is older than the previous release, and gets no metadata. Upgrade it. Run seedlog cluster status for details.
       - alert: SeedlogDefaultsDiffer
         expr: max(seedlog_condition{kind="defaults_differ"}) == 1
         for: 30m

@@ -13,8 +13,7 @@ use seedlog_commands::{
     broker_config, cluster, consume, dev, dump, format, group, import, interrupts, link, output,
     produce, quota, recover, releases, replay, schema, start, topic, transaction, user, voter,
 };
-#[doc(inline)]
-pub use seedlog_commands::{dev::DevArgs, start::StartArgs};
+use seedlog_commands::{dev::DevArgs, start::StartArgs};
 
 /// A Kafka-compatible replicated log in one small binary.
 ///
@@ -22,7 +21,7 @@ pub use seedlog_commands::{dev::DevArgs, start::StartArgs};
 /// client to the printed address.
 #[derive(Debug, Parser)]
 #[command(version, long_version = releases::VERSION.as_str(), arg_required_else_help = true, subcommand_required = true)]
-pub struct Cli {
+struct Cli {
     #[command(subcommand)]
     command: Command,
 }
@@ -178,7 +177,7 @@ fn parse() -> Cli {
 }
 
 /// Runs the command that the process was started with.
-pub fn main() -> ExitCode {
+pub(crate) fn main() -> ExitCode {
     interrupts::exit_by_default();
     seedlog_kafka_tools::run().unwrap_or_else(|| execute(parse().command))
 }
@@ -218,10 +217,41 @@ fn execute(command: Command) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
+    use std::{fs, path::Path};
+
+    use clap::error::ErrorKind;
+
     use super::*;
 
     #[test]
     fn argument_definitions_are_consistent() {
         Cli::command().debug_assert();
+    }
+
+    /// A sentence such as "Run `seedlog …`" gives a whole command. Capitals stand for values, so only the flags are checked.
+    #[test]
+    fn commands_that_the_book_says_to_run_have_valid_flags() {
+        let book = Path::new(env!("CARGO_MANIFEST_DIR")).join("../book/src");
+        let instruction = regex_lite::Regex::new(r"[Rr]un\s+`(seedlog [^`]* --[^`]*)`").unwrap();
+        let (mut checked, mut problems) = (0, Vec::new());
+        let parts = fs::read_dir(book).unwrap().map(|it| it.unwrap().path());
+        for page in parts.filter_map(|it| fs::read_dir(it).ok()).flatten() {
+            let text = fs::read_to_string(page.unwrap().path()).unwrap_or_default();
+            for found in instruction.captures_iter(&text) {
+                checked += 1;
+                let error = Cli::try_parse_from(found[1].split_whitespace()).err();
+                let error = error.filter(|it| {
+                    !matches!(
+                        it.kind(),
+                        ErrorKind::ValueValidation | ErrorKind::DisplayHelp
+                    )
+                });
+                problems.extend(error.map(|it| format!("{}: {it}", &found[1])));
+            }
+        }
+        assert!(
+            checked > 5 && problems.is_empty(),
+            "{checked}: {problems:#?}"
+        );
     }
 }

@@ -1,19 +1,15 @@
-//! Seedlog's Kafka [`client`] and, with the default feature `server`, its production driver: sockets, files, configuration and the
-//! command line around the sans-IO core.
-//!
-//! A broker's decisions are the core's, which the simulator drives as well. Commands are clients outside it: some, such as
-//! `link copy-back`, produce records and commit offsets. In `seedlog-server`, read `shard` first, the loop that owns a machine and
-//! its sockets, then `files`, which performs its file operations.
+//! Seedlog in a Rust program: a Kafka [`client`] and, with the default feature `server`, an `embedded` cluster and its `faults`.
+
+/// An async client for Seedlog and Kafka, on tokio. Start at [`connect`](client::connect).
+pub mod client {
+    #[doc(inline)]
+    pub use seedlog_net::client::{
+        Admin, Client, ClientSecurity, Consumer, ConsumerEvent, Delivery, Error, ErrorCode,
+        Message, Producer, Record, Result, SecurityError, StartAt, Timestamp, Topic,
+        TopicPartition, Transaction, TransactionalProducer, connect, connect_with,
+    };
+}
 
 #[cfg(feature = "server")]
-pub mod cli;
-
-#[cfg(not(feature = "server"))]
 #[doc(inline)]
-pub use seedlog_net::{Clock, client};
-#[cfg(feature = "server")]
-#[doc(inline)]
-pub use seedlog_server::{
-    Clock, Machine, StartError, client, config, embedded, faults, files, logging, recording, run,
-    shard,
-};
+pub use seedlog_server::{embedded, faults};

@@ -1,7 +1,9 @@
 //! The `seedlog` command.
 
+mod cli;
+
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    seedlog::cli::main()
+    cli::main()
 }

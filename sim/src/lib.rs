@@ -14,10 +14,10 @@
 //! Modules that are public only for Seedlog's own crates are hidden from these docs.
 //!
 //! ```
-//! use seedlog_sim::{broker::today, disk::Survival, history::Acks, plan::Fault, scenario::{Producers, Rule, Scenario}};
+//! use seedlog_sim::{broker::today, disk::Survival, history::Acks, plan::Fault, scenario::{Producers, FlushPolicy, Scenario}};
 //!
 //! Scenario::new("durable", "power_loss_loses_nothing")
-//!     .topic("orders", 3, Rule::Durable)
+//!     .topic("orders", 3, FlushPolicy::Durable)
 //!     .producers(Producers::new(2, Acks::All))
 //!     .readers(1)
 //!     .lasting_ms(2_000)

@@ -148,17 +148,8 @@ impl Acls {
             )
         });
 
-        let waiting =
-            Some(self.subnet_denies()).filter(|count| *count > 0 && !self.match_subnets());
-        let not_yet = waiting.map(|count| {
-            format!(
-                "{count} DENY ACL(s) name a subnet, and deny nothing while a broker of 0.3.0 or earlier is registered; upgrade \
-                 every broker, and unregister those that are gone"
-            )
-        });
-
         let condition = |message| Condition::new(ConditionKind::DenyIneffective, message);
-        never.into_iter().chain(not_yet).map(condition).collect()
+        never.into_iter().map(condition).collect()
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 
 use siphasher::sip::SipHasher13;
 
-use super::{ANY_PRINCIPAL, Acl, DENY, LITERAL, PREFIXED, WILDCARD};
+use super::{ANY_PRINCIPAL, Acl, LITERAL, PREFIXED, WILDCARD};
 
 /// A resource type, a pattern type and a name.
 pub(crate) type Pattern<'a> = (i8, i8, &'a str);
@@ -18,10 +18,6 @@ pub(crate) struct Acls {
     fingerprint: u64,
     /// Those that can never match.
     ineffective_denies: BTreeSet<Acl<'static>>,
-    /// The number of other DENY ACLs whose host is a subnet.
-    subnet_denies: usize,
-    /// Whether a registered broker ignores subnets. Then all do, so that no broker admits a client that another denies.
-    has_broker_without_subnets: bool,
 }
 
 impl Acls {
@@ -34,37 +30,22 @@ impl Acls {
         self.fingerprint ^= hasher.finish();
 
         let is_ineffective = acl.is_ineffective_deny();
-        let is_subnet_deny = !is_ineffective && acl.permission_type == DENY && acl.has_subnet();
         if is_present {
-            self.subnet_denies += usize::from(is_subnet_deny);
             (self.ineffective_denies).extend(is_ineffective.then(|| acl.clone()));
             self.sorted.insert(acl);
         } else {
-            self.subnet_denies -= usize::from(is_subnet_deny);
             self.ineffective_denies.remove(&acl);
             self.sorted.remove(&acl);
         }
-    }
-
-    pub(crate) const fn set_match_subnets(&mut self, all_brokers_do: bool) {
-        self.has_broker_without_subnets = !all_brokers_do;
-    }
-
-    pub(super) const fn match_subnets(&self) -> bool {
-        !self.has_broker_without_subnets
     }
 
     pub(super) const fn ineffective_denies(&self) -> &BTreeSet<Acl<'_>> {
         &self.ineffective_denies
     }
 
-    pub(super) const fn subnet_denies(&self) -> usize {
-        self.subnet_denies
-    }
-
     /// Returns a value that changes with the decisions, to invalidate cached results.
     pub(crate) const fn fingerprint(&self) -> u64 {
-        self.fingerprint ^ self.has_broker_without_subnets as u64
+        self.fingerprint
     }
 
     pub(crate) const fn all(&self) -> &BTreeSet<Acl<'_>> {

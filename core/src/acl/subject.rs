@@ -79,7 +79,7 @@ impl Subject {
                 let own = acls
                     .of(pattern, principal)
                     .take_while(|acl| acl.principal == principal);
-                for acl in own.filter(|acl| self.matches(acls, acl, operation)) {
+                for acl in own.filter(|acl| self.matches(acl, operation)) {
                     if acl.permission_type != ALLOW {
                         return false;
                     }
@@ -107,7 +107,7 @@ impl Subject {
         let mut own = acls.all().iter().filter(|acl| {
             acl.resource_type == resource as i8
                 && (acl.principal == self.principal || acl.principal == ANY_PRINCIPAL)
-                && self.matches(acls, acl, operation)
+                && self.matches(acl, operation)
         });
         under("")
             || own.any(|acl| match acl.pattern_type {
@@ -132,9 +132,8 @@ impl Subject {
         }
     }
 
-    fn matches(&self, acls: &Acls, acl: &Acl<'_>, operation: Operation) -> bool {
-        let has_client =
-            |host: Host| host.contains(self.host) && (acls.match_subnets() || !host.is_subnet());
+    fn matches(&self, acl: &Acl<'_>, operation: Operation) -> bool {
+        let has_client = |host: Host| host.contains(self.host);
         acl.covers(operation) && Host::parse(&acl.host).is_some_and(has_client)
     }
 }

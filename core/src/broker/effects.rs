@@ -13,7 +13,7 @@ impl Broker {
             .or_else(|| self.poll_registry())
     }
 
-    fn poll_registry(&mut self) -> Option<Effect> {
+    pub(super) fn poll_registry(&mut self) -> Option<Effect> {
         let (id, outcome) = self.coordinators.schemas.router.poll_outcome()?;
         Some(Effect::Schemas(id, Box::new(outcome)))
     }

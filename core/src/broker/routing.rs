@@ -8,7 +8,7 @@ use crate::{
     event::Event,
     frontend::{Frontend, RequestFrame, VolumeSize},
     ids::ConnectionId,
-    protocol::Listener,
+    protocol::{ErrorCode, Listener},
     replica_manager::{Origin, PartitionChange, ReplicaEvent},
     storage::{Completion, Owner, StorageFault},
 };
@@ -263,6 +263,12 @@ impl Broker {
         while let Some((ticket, request, call)) = self.frontend.poll_peer_request() {
             busy = true;
             cluster.on_node_report(self.now.instant, &request, call);
+            if cluster.rejects_old_peer(self.now.instant, &request, call) {
+                let reply = call.rejection(ErrorCode::UnsupportedVersion);
+                self.frontend
+                    .on_peer_reply(&mut self.outputs, ticket, &reply, &[], None);
+                continue;
+            }
             cluster.on_peer_request(self.now, &mut self.storage, ticket, request);
         }
         while let Some((ticket, reply)) = cluster.poll_peer_reply() {

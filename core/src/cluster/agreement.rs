@@ -48,8 +48,10 @@ impl Cluster {
         {
             let id = fetch.replica.id;
             let is_voter = || self.raft.voters().iter().any(|voter| voter.id == id);
-            if !self.planted.has(Planted::VOTERS_REPLACE_CLOCK) || is_voter() {
-                self.agreement.clock.on_follower(now, id, call.report.clock);
+            if let Some(clock) = call.report.clock
+                && (!self.planted.has(Planted::VOTERS_REPLACE_CLOCK) || is_voter())
+            {
+                self.agreement.clock.on_follower(now, id, clock);
             }
             self.controller.on_release(id, call.report.release);
         }
@@ -57,11 +59,10 @@ impl Cluster {
 
     /// Takes the time in a successful Fetch response.
     pub(super) fn on_leader_time(&mut self, now: Instant, from: NodeId, time: Option<LeaderTime>) {
-        match time {
-            _ if self.raft.leader_id() != Some(from) => {}
-            Some(LeaderTime(Some(time))) => self.agreement.clock.on_leader(now, time),
-            Some(LeaderTime(None)) => {}
-            None => self.agreement.clock.on_older_leader(),
+        if let Some(LeaderTime(Some(time))) = time
+            && self.raft.leader_id() == Some(from)
+        {
+            self.agreement.clock.on_leader(now, time);
         }
     }
 

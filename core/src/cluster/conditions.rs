@@ -25,6 +25,7 @@ pub(crate) enum Source {
     StuckPartitions,
     Import,
     Authorizer,
+    OldPeers,
 }
 
 #[derive(Debug, Default)]

@@ -176,7 +176,10 @@ impl Cluster {
         id: ControllerRequestId,
         outcome: Result<Bytes, CallError>,
     ) {
-        if self.features.on_response(id, &outcome) || self.voter_changes.on_response(id, &outcome) {
+        if self.features.on_response(id, &outcome)
+            || self.old_peers.on_response(id, &outcome)
+            || self.voter_changes.on_response(id, &outcome)
+        {
             return;
         }
         let Some(request) = self.controller_requests.request(id) else {

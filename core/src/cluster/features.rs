@@ -132,7 +132,7 @@ impl Cluster {
         if self.raft.awaits_bootstrap() && voters.values().all(Option::is_some) {
             let mut records = initial_levels(voters, self.features.initial_level_max);
             records.append(&mut self.features.bootstrap_records);
-            // A voter of an older release keeps the level below that of initial SCRAM users.
+            // `seedlog.initial.metadata.version` may be below the level that a record needs.
             let mut image = MetadataImage::new();
             records.retain(|record| {
                 !matches!(image.replay(record), Err(ReplayError::NotEnabled { .. }))

@@ -19,6 +19,7 @@ mod features;
 mod handovers;
 mod health;
 pub(crate) mod mirrors;
+mod old_peers;
 pub(crate) mod publishing;
 mod quorum;
 mod quorum_monitor;
@@ -55,6 +56,7 @@ use self::{
     conditions::Conditions,
     controller_requests::{PendingRequests, Purpose},
     features::FeatureUpdates,
+    old_peers::OldPeers,
     quorum_monitor::QuorumMonitor,
     registration::Registration,
     requesters::{Requester, Requesters},
@@ -114,6 +116,7 @@ pub(crate) struct Cluster {
     registration: Option<Registration>,
     controller_requests: PendingRequests,
     features: FeatureUpdates,
+    old_peers: OldPeers,
     requesters: Requesters,
     reports_changes: bool,
     events: VecDeque<ClusterEvent>,
@@ -167,6 +170,7 @@ impl Cluster {
             registration: config.broker.is_broker().then(|| Registration::new(config)),
             controller_requests: PendingRequests::default(),
             features: FeatureUpdates::new(config, bootstrap_id),
+            old_peers: OldPeers::default(),
             requesters: Requesters::default(),
             has_caught_up: false,
             reports_changes: false,
@@ -207,6 +211,7 @@ impl Cluster {
         let mut context = raft_context(self.planted, now, storage);
         self.raft.on_timeout(&mut context);
         self.watch_quorum(now.instant);
+        self.report_old_peers(now.instant);
         self.review_agreement(now.instant);
         // Heartbeat first: a node that was paused must not fence itself when it resumes.
         self.maybe_heartbeat(now);
@@ -315,6 +320,7 @@ impl Cluster {
                 continue;
             }
             if self.advance_features(now, storage)
+                || self.check_leaders_release(now.instant)
                 || self.report_voters(now.instant)
                 || self.advance_voter_changes(now, storage)
             {

@@ -14,10 +14,7 @@ pub(crate) struct TopicConfigs<'a> {
 }
 
 impl<'a> TopicConfigs<'a> {
-    pub(crate) const fn new(
-        log_defaults: &'a LogConfig,
-        overrides: &'a OverrideMap,
-    ) -> Self {
+    pub(crate) const fn new(log_defaults: &'a LogConfig, overrides: &'a OverrideMap) -> Self {
         Self {
             log_defaults,
             overrides,

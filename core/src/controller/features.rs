@@ -29,6 +29,11 @@ pub(crate) const KAFKA_METADATA_VERSION: (&str, u16) = ("metadata.version", 33);
 /// The level that earlier releases report. A request to finalize it still succeeds.
 pub(crate) const KAFKA_METADATA_VERSION_MIN: u16 = 30;
 
+/// The oldest release that may run beside this one.
+pub(crate) const PREVIOUS_RELEASE: &str = "0.4.0";
+/// The highest level of [`METADATA_VERSION`] that [`PREVIOUS_RELEASE`] supports.
+pub(crate) const PEER_LEVEL_MIN: u16 = 8;
+
 /// A feature that this release supports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Feature {

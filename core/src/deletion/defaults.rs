@@ -223,7 +223,7 @@ impl Defaults {
         agreed
     }
 
-    /// Returns false while a broker of an older release, which publishes nothing, may have a default that keeps more.
+    /// Returns false while a broker whose defaults have not been relayed may have a default that keeps more.
     pub(super) const fn is_complete(&self) -> bool {
         self.is_complete
     }

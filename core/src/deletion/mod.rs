@@ -32,7 +32,7 @@ use crate::{
     time::Instant,
 };
 
-/// How long after its start a node waits for the defaults of older releases: enough for a rolling upgrade, with bounded disk use.
+/// How long after its start a node waits for the defaults that are relayed below feature level 6: enough for all brokers to start, with bounded disk use.
 const UPGRADE_MS: u64 = 3_600_000;
 
 /// A node's part in the agreement on settings and time.

@@ -46,7 +46,7 @@ impl Leader {
             self.clock.observe(raw);
             for (id, skew) in (2..).zip(others) {
                 let (wall, steady) = (truth + skew, truth + skew);
-                let reading = Some(ClockReading { wall, steady });
+                let reading = ClockReading { wall, steady };
                 self.clock.on_follower(raw.instant, NodeId(id), reading);
             }
             let now = self.clock.observe(raw);

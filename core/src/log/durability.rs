@@ -6,13 +6,13 @@
 use std::collections::VecDeque;
 
 use super::{
-    open_hint::OpenHint,
     env::Env,
     epochs::Epochs,
     flush_set::{FlushSet, PendingFlush},
     flushed::Flushed,
     journaling::PendingCommit,
     memory_index::SyncedIndex,
+    open_hint::OpenHint,
     producers::Producers,
     scan::BatchMetadata,
     segment::FileKind,

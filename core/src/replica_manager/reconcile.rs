@@ -121,8 +121,8 @@ impl ReplicaManager {
             Change::Broker(node) => update_broker(&mut self.partitions, env, node),
             // This bumps the partition epoch, which the leader's next ISR proposal must carry.
             Change::ElrCleared(ref partitions) => {
-                for &(topic_id, partition_id) in partitions {
-                    self.reassign(env, topic_id, partition_id);
+                for key in partitions {
+                    self.reassign(env, key.topic_id, key.partition);
                 }
             }
             Change::FeatureLevel(_) => {

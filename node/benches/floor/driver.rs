@@ -3,10 +3,6 @@
 use std::{collections::VecDeque, net::TcpListener, path::Path};
 
 use bytes::Bytes;
-use seedlog::{
-    Clock, Machine,
-    shard::{Limits, ShardResources, Stop, serve as serve_shard},
-};
 use seedlog_core::{
     broker::{Call, Effect},
     ids::ConnectionId,
@@ -14,6 +10,10 @@ use seedlog_core::{
         Completion, FileId, FileOp, FilePath, Frame, Head, LogDirId, Owner, StorageQueue, WriteData,
     },
     time::{Instant, Now},
+};
+use seedlog_server::{
+    Clock, Machine,
+    shard::{Limits, ShardResources, Stop, serve as serve_shard},
 };
 
 use crate::{

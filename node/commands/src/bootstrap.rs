@@ -142,7 +142,7 @@ pub enum CommandError {
         timeout_ms: u64,
         last: Option<io::Error>,
     },
-    #[error("{0}{}", timeout_remedy(.0))]
+    #[error("{0}{remedy}", remedy = timeout_remedy(.0))]
     Request(#[from] RequestError),
     #[error(transparent)]
     Registry(#[from] RegistryError),
@@ -387,6 +387,8 @@ const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use std::{thread, time::Instant};
 
     use tokio::{sync::oneshot, task};

@@ -52,7 +52,7 @@ impl Releases {
         }
         for (release, ids) in groups {
             let name = release.map_or_else(
-                || "not reported (0.1.0, or not running)".to_owned(),
+                || "not reported".to_owned(),
                 |it| format!("{it} (feature level {})", it.level_max),
             );
             let noun = if ids.len() == 1 { "node" } else { "nodes" };

@@ -185,7 +185,9 @@ fn read_password() -> io::Result<String> {
         let (text, has_errors) = decode(&line);
         let password = text.split(['\r', '\n']).next().unwrap_or_default();
         if has_errors && is_garbled(password) {
-            return Err(io::Error::other("the password is not UTF-8; for a file in UTF-16, use --password-file"));
+            return Err(io::Error::other(
+                "the password is not UTF-8; for a file in UTF-16, use --password-file",
+            ));
         }
         Ok(password.to_owned())
     };

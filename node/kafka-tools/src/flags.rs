@@ -11,7 +11,10 @@ use regex_lite::Regex;
 use seedlog_commands::broker_config::parse_configs;
 use seedlog_commands::output::print_error;
 use seedlog_core::config::{OverrideMap, parse_properties};
-use seedlog_net::{settings_file::client_properties, text_file::{read_properties, read_text}};
+use seedlog_net::{
+    settings_file::client_properties,
+    text_file::{read_properties, read_text},
+};
 
 use super::{Tool, ToolError, usage};
 
@@ -121,7 +124,8 @@ impl Flags {
     }
 
     fn properties_text(&mut self, name: &str) -> Result<String, ToolError> {
-        let read = |path: PathBuf| read_properties(&path).map_err(|error| unreadable(&path, &error));
+        let read =
+            |path: PathBuf| read_properties(&path).map_err(|error| unreadable(&path, &error));
         Ok(self.value(name)?.map(read).transpose()?.unwrap_or_default())
     }
 

@@ -16,7 +16,10 @@ use ureq::{
     typestate::AgentScope,
     unversioned::{
         resolver::DefaultResolver,
-        transport::{Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector, Transport, TransportAdapter},
+        transport::{
+            Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector,
+            Transport, TransportAdapter,
+        },
     },
 };
 
@@ -44,7 +47,9 @@ pub fn send(
     };
     exchange().map_err(|error| match error {
         Error::Timeout(_) => io::Error::other(format!("no response within {timeout:?}")),
-        Error::BodyExceedsLimit(_) => io::Error::other(format!("the response exceeds {bytes_max} bytes")),
+        Error::BodyExceedsLimit(_) => {
+            io::Error::other(format!("the response exceeds {bytes_max} bytes"))
+        }
         other => describe(other),
     })
 }
@@ -52,7 +57,11 @@ pub fn send(
 /// Makes a client that keeps its connections. Without `tls`, it refuses an `https` URL.
 #[must_use]
 pub fn agent(settings: ConfigBuilder<AgentScope>, tls: Option<Arc<ClientConfig>>) -> Agent {
-    let settings = settings.http_status_as_error(false).max_redirects(0).proxy(None).user_agent("seedlog");
+    let settings = settings
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .proxy(None)
+        .user_agent("seedlog");
     let connector = ().chain(TcpConnector::default()).chain(TlsConnector(tls));
     Agent::with_parts(settings.build(), connector, DefaultResolver::default())
 }
@@ -79,14 +88,22 @@ struct TlsConnector(Option<Arc<ClientConfig>>);
 impl<Tcp: Transport> Connector<Tcp> for TlsConnector {
     type Out = Either<Tcp, TlsTransport>;
 
-    fn connect(&self, details: &ConnectionDetails<'_>, tcp: Option<Tcp>) -> Result<Option<Self::Out>, Error> {
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        tcp: Option<Tcp>,
+    ) -> Result<Option<Self::Out>, Error> {
         let tcp = tcp.ok_or(Error::ConnectionFailed)?;
         if !details.needs_tls() {
             return Ok(Some(Either::A(tcp)));
         }
 
         let config = self.0.clone().ok_or(Error::TlsRequired)?;
-        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let host = details
+            .uri
+            .host()
+            .unwrap_or_default()
+            .trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| rejection(format!("{host} is not a valid TLS server name")))?;
         let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;

@@ -46,10 +46,14 @@ fn read(path: &Path, first_invalid_line: fn(&str) -> Option<usize>) -> io::Resul
 
     let (text, has_errors) = decode(&bytes);
     if text.contains('\0') {
-        return Err(io::Error::other("the file contains NUL bytes; save it as UTF-8 text"));
+        return Err(io::Error::other(
+            "the file contains NUL bytes; save it as UTF-8 text",
+        ));
     }
     if has_errors && let Some(line) = first_invalid_line(&text) {
-        return Err(io::Error::other(format!("line {line} is not UTF-8; save the file as UTF-8")));
+        return Err(io::Error::other(format!(
+            "line {line} is not UTF-8; save the file as UTF-8"
+        )));
     }
     Ok(text.into_owned())
 }

@@ -21,7 +21,6 @@ use crate::{
     logging,
     machine::Machine,
     monitor::Monitor,
-    recording::RecordedBroker,
     shard::{Exit, Limits, Observer, ShardResources, Stop, serve},
 };
 

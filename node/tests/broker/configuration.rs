@@ -8,8 +8,8 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process};
-use seedlog::config::NodeConfig;
 use seedlog_core::protocol::messages::MetadataRequestData;
+use seedlog_server::config::NodeConfig;
 use seedlog_test_support::{
     broker::Process,
     paths::{binary, temp_dir},

@@ -186,7 +186,7 @@ fn the_initial_controllers_of_kafkas_format_step_become_a_voter_list() {
                     listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:19191";
     let site = Site::standalone(dir.path(), settings);
     unpack("4.4.0-two-controllers", &site.log_dir());
-    let config = seedlog::config::NodeConfig::load(&site.settings_file(), &[]).unwrap();
+    let config = seedlog_server::config::NodeConfig::load(&site.settings_file(), &[]).unwrap();
     let voters = config.voters.iter().map(|it| (it.node_id.0, it.port));
     assert_eq!(Vec::from_iter(voters), [(1, 19191), (2, 19192)]);
 }

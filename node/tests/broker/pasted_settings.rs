@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use seedlog::config::NodeConfig;
+use seedlog_server::config::NodeConfig;
 use seedlog_test_support::{
     broker::{Site, free_ports},
     paths::temp_dir,

@@ -9,18 +9,15 @@ use std::{
 };
 
 use seedlog::{
-    Machine,
     client::{Client, ClientSecurity, Producer, Record, Topic, connect, connect_with},
-    config::NodeConfig,
     embedded::Cluster,
-    recording::RecordedBroker,
-    shard::Stop,
 };
 use seedlog_core::{
     broker::{Call, Effect},
     recording::{Compressor, Entry, Reader},
     time::{Instant, Now},
 };
+use seedlog_server::{Machine, config::NodeConfig, recording::RecordedBroker, shard::Stop};
 use seedlog_test_support::{
     broker::{EAGER_HANDOFF, Site, free_ports},
     features::eventually,
@@ -238,8 +235,8 @@ fn a_panic_recurs_at_the_same_line() {
             settings.map(|(name, value)| (name.to_owned(), value.to_owned())),
         )
         .unwrap();
-        seedlog::logging::end_on_panic();
-        let exit = seedlog::run(
+        seedlog_server::logging::end_on_panic();
+        let exit = seedlog_server::run(
             &config,
             |config, identity, now| Faulty(RecordedBroker::new(config, identity, now)),
             Stop::Signals,

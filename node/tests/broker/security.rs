@@ -2,16 +2,17 @@
 
 use std::{fs, time::Duration};
 
-use seedlog::{
-    client::{ClientSecurity, Driver, DriverEvent},
-    config::NodeConfig,
-};
+use seedlog::client::ClientSecurity;
 use seedlog_core::{
     client::{Admin, AdminCall, ClientConfig},
     protocol::messages::{
         AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequestData,
         SaslAuthenticateRequestData, SaslHandshakeRequestData,
     },
+};
+use seedlog_server::{
+    client::{Driver, DriverEvent},
+    config::NodeConfig,
 };
 use seedlog_test_support::{
     application::wait_until,

@@ -1,8 +1,5 @@
-//! `seedlog cluster elect-leaders`, and the other commands that the book gives as remedies.
+//! `seedlog cluster elect-leaders`.
 
-use std::{fs, path::Path};
-
-use clap::{Parser as _, error::ErrorKind};
 use seedlog_test_support::{
     paths::temp_dir,
     trio::{Trio, metadata_of},
@@ -61,31 +58,4 @@ fn unclean_election_without_a_topic_covers_every_leaderless_partition() {
     wait_until("broker 3 leads", || all().all(|it| it.leader == Some(3)));
     let again = seedlog("cluster elect-leaders --unclean");
     assert_eq!(again.stdout, b"Partitions with a new leader: 0.\n");
-}
-
-/// A sentence such as "Run `seedlog …`" gives a whole command. Capitals stand for values, so only the flags are checked.
-#[test]
-fn commands_that_the_book_says_to_run_have_valid_flags() {
-    let book = Path::new(env!("CARGO_MANIFEST_DIR")).join("../book/src");
-    let instruction = regex_lite::Regex::new(r"[Rr]un\s+`(seedlog [^`]* --[^`]*)`").unwrap();
-    let (mut checked, mut problems) = (0, Vec::new());
-    let parts = fs::read_dir(book).unwrap().map(|it| it.unwrap().path());
-    for page in parts.filter_map(|it| fs::read_dir(it).ok()).flatten() {
-        let text = fs::read_to_string(page.unwrap().path()).unwrap_or_default();
-        for found in instruction.captures_iter(&text) {
-            checked += 1;
-            let error = seedlog::cli::Cli::try_parse_from(found[1].split_whitespace()).err();
-            let error = error.filter(|it| {
-                !matches!(
-                    it.kind(),
-                    ErrorKind::ValueValidation | ErrorKind::DisplayHelp
-                )
-            });
-            problems.extend(error.map(|it| format!("{}: {it}", &found[1])));
-        }
-    }
-    assert!(
-        checked > 5 && problems.is_empty(),
-        "{checked}: {problems:#?}"
-    );
 }

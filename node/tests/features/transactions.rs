@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use seedlog::client::{Driver, DriverEvent};
 use seedlog_core::{
     client::{
         ClientConfig, Failure, GroupMetadata, ProduceRecord, ProducerConfig, TransactionConfig,
@@ -11,6 +10,7 @@ use seedlog_core::{
     ids::{TopicName, TopicPartition},
     protocol::ErrorCode,
 };
+use seedlog_server::client::{Driver, DriverEvent};
 use seedlog_test_support::shell::{Broker, column};
 
 struct Session(Driver<TransactionalProducer>);

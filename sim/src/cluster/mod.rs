@@ -23,7 +23,6 @@ use crate::{
 
 mod admin_operations;
 mod applications;
-mod catching_up;
 mod client_side;
 pub(crate) mod clock_budget;
 mod completions;
@@ -200,7 +199,7 @@ impl Cluster {
             led_by: BTreeMap::new(),
             writes_under_way: 0,
             described: None,
-            fetch_round_nanos: catching_up::round_nanos(surroundings),
+            fetch_round_nanos: fetch_round_nanos(surroundings),
             stores: store_side::Stores::new(streams),
             transfers: transfers::Transfers::default(),
         };
@@ -451,3 +450,9 @@ fn brokers(cluster: &Cluster) -> usize {
 
 const PHASE_TAG: u64 = 0x7068_6173_6500;
 const POLL_EVERY: u64 = 64;
+
+/// Returns the longest fault-free fetch round: request, response, read, write and fsync, with all three completions delayed.
+fn fetch_round_nanos(surroundings: &Surroundings) -> u64 {
+    let (link, disk) = (&surroundings.links, &surroundings.disks);
+    2 * link.delay.1 + 2 * disk.op.1 + 4 * disk.sync.1
+}

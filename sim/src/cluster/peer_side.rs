@@ -288,7 +288,7 @@ mod tests {
                 response_bytes,
                 seen: Rc::clone(&shared),
             };
-            caller.handle(now, Call::Timeout);
+            caller.call(now, Call::Timeout);
             caller.dial();
             Box::new(caller)
         });

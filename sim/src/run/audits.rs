@@ -43,7 +43,7 @@ pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{broker::today, plan::Fault, run::Watch, scenario::Rule};
+    use crate::{broker::today, plan::Fault, run::Watch, scenario::FlushPolicy};
 
     #[test]
     fn an_audit_that_outlasts_its_time_limit_fails_the_run() {
@@ -51,7 +51,7 @@ mod tests {
         let (audit, place) = (Audit::Retention, 0);
         for (drain_ms, is_cut_off) in [(3_000, true), (30_000, false)] {
             let mut scenario = Scenario::new("", "")
-                .topic("events", 1, Rule::Durable)
+                .topic("events", 1, FlushPolicy::Durable)
                 .lasting_ms(1_000)
                 .fault_at(100, Fault::Audit { audit, place });
             scenario.drain_ms = drain_ms;

@@ -77,7 +77,7 @@ impl Stalled {
         let peer = ([127, 0, 0, 1], 5000).into();
         for connection in (100..100 + CLIENTS).map(ConnectionId) {
             host.broker
-                .handle(host.now, Call::connected(connection, peer));
+                .call(host.now, Call::connected(connection, peer));
             host.broker.call(
                 host.now,
                 Call::Frame {
@@ -114,7 +114,7 @@ impl Stalled {
             };
             let result = host.disk.run(op);
             host.broker
-                .handle(host.now, Call::Storage(Completion { id, result }));
+                .call(host.now, Call::Storage(Completion { id, result }));
         }
     }
 
@@ -251,7 +251,7 @@ fn large_response_to_a_half_closed_connection_counts_until_it_has_left() {
     host.broker.call(now, Call::connected(connection, peer));
     host.broker.call(now, Call::Frame { connection, bytes });
     host.broker
-        .call(now, super::Call::EndOfStream { connection });
+        .call(now, Call::EndOfStream { connection });
     let mut stalled = Stalled::default();
     stalled.settle(&mut host);
     assert!(stalled.memory() > 900_000 && host.broker.client_bytes() > 900_000);
@@ -306,7 +306,7 @@ fn large_batch_behind_a_small_one_gets_its_turn() {
         );
         let bytes = bytes.unwrap().slice(4..);
         host.broker
-            .handle(host.now, Call::Frame { connection, bytes });
+            .call(host.now, Call::Frame { connection, bytes });
         stalled.settle(&mut host);
     }
     assert!(sizes[0] == 0 && sizes.last() > Some(&900_000), "{sizes:?}");

@@ -141,7 +141,7 @@ fn describe_log_dirs_requests_that_waited_together_are_answered_in_separate_turn
         host.broker.call(host.now, connected);
         let bytes = bytes.clone();
         host.broker
-            .handle(host.now, Call::Frame { connection, bytes });
+            .call(host.now, Call::Frame { connection, bytes });
     }
     host.handle(Call::Closed {
         connection: connections[0],

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     controller::{
+        features::{PEER_LEVEL_MIN, PREVIOUS_RELEASE},
         image::{BrokerImage, MetadataImage},
         messages::{
             BrokerRegistrationRequestData, BrokerRegistrationResponseData, ErrorCode,
@@ -190,6 +191,13 @@ fn check_features(
             );
             return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
         }
+    }
+
+    if supported[METADATA_VERSION].1 < PEER_LEVEL_MIN.cast_signed() {
+        let message = format!(
+            "The broker runs a release before {PREVIOUS_RELEASE}, which cannot run beside this one."
+        );
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use crate::{
         image::{MetadataImage, NO_LEADER, PartitionImage},
         records::{PartitionChangeV1, Record},
     },
-    ids::{NodeId, TopicIdPartition, Uuid},
+    ids::{NodeId, TopicIdPartition},
     planted::Planted,
 };
 

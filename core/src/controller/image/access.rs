@@ -2,13 +2,10 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use super::{BrokerImage, Change, MetadataImage};
+use super::{Change, MetadataImage};
 use crate::{
-    acl::{Acl, Acls, SUBNETS_LEVEL},
-    controller::{
-        features::supported_levels,
-        records::{AclV1, ClientQuotaV1, METADATA_VERSION, RateQuotaV1, Record, RegisterBrokerV1},
-    },
+    acl::{Acl, Acls},
+    controller::records::{AclV1, ClientQuotaV1, RateQuotaV1, Record},
     ids::Uuid,
 };
 
@@ -90,13 +87,6 @@ pub(super) struct Access {
 }
 
 impl Access {
-    /// Stored subnets match as soon as the last broker is upgraded. A DENY should not wait for the finalization.
-    pub(super) fn on_brokers<'a>(&mut self, mut brokers: impl Iterator<Item = &'a BrokerImage>) {
-        self.acls.set_match_subnets(brokers.all(|broker| {
-            *supported_levels(&broker.features, METADATA_VERSION).end() >= SUBNETS_LEVEL
-        }));
-    }
-
     pub(super) fn replay_quota(&mut self, ip: Option<String>, record: ClientQuotaV1) -> Change {
         let key = QuotaKey {
             user: record.user.map(Cow::Owned),
@@ -137,12 +127,6 @@ impl MetadataImage {
             .set_acl_owner(&acl, owner.filter(|_| record.is_present));
         self.access.acls.set(acl, record.is_present);
         Change::None
-    }
-
-    pub(super) fn replay_registration(&mut self, record: &RegisterBrokerV1) -> Change {
-        self.brokers.register(record);
-        self.access.on_brokers(self.brokers.all().values());
-        Change::Broker(record.broker_id)
     }
 
     pub(crate) const fn acls(&self) -> &Acls {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{ConfigResource, TopicImage};
-use crate::ids::{NodeId, Uuid};
+use crate::ids::{NodeId, TopicIdPartition, Uuid};
 
 /// The effect of one replayed record.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -101,7 +101,10 @@ impl MetadataImage {
                 self.voters.clone_from(&record.voters);
                 Ok(Change::Voters)
             }
-            Record::RegisterBroker(record) => Ok(self.replay_registration(record)),
+            Record::RegisterBroker(record) => {
+                self.brokers.register(record);
+                Ok(Change::Broker(record.broker_id))
+            }
             Record::BrokerRegistrationChange(record) => {
                 let known = self.brokers.change(record);
                 Self::broker_change(known, record.broker_id, record.broker_epoch)
@@ -110,7 +113,6 @@ impl MetadataImage {
                 let known = self
                     .brokers
                     .unregister(record.broker_id, record.broker_epoch);
-                self.access.on_brokers(self.brokers.all().values());
                 Self::broker_change(known, record.broker_id, record.broker_epoch)
             }
             Record::BrokerDefaults(record) => {

@@ -24,8 +24,7 @@ const SAMPLES_MAX: usize = 1_000;
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at: Instant,
-    /// `None` from a node of an older release, which then does not count.
-    offsets: Option<ClockReading>,
+    offsets: ClockReading,
 }
 
 /// How many nodes report their clocks.
@@ -63,7 +62,7 @@ impl Comparison {
     }
 
     /// A broker counts before it registers, or a sole voter's clock would contradict its own.
-    pub(super) fn record(&mut self, at: Instant, id: NodeId, offsets: Option<ClockReading>) {
+    pub(super) fn record(&mut self, at: Instant, id: NodeId, offsets: ClockReading) {
         if self.members.contains(&id) || self.samples.len() < SAMPLES_MAX {
             self.samples.insert(id, Sample { at, offsets });
         }
@@ -96,11 +95,11 @@ impl Comparison {
     }
 
     pub(super) fn readings(&self) -> impl Iterator<Item = (NodeId, ClockReading)> {
-        (self.samples.iter()).filter_map(|(id, sample)| Some((*id, sample.offsets?)))
+        (self.samples.iter()).map(|(id, sample)| (*id, sample.offsets))
     }
 
     pub(super) fn turnout(&self) -> Turnout {
-        let reporting = self.readings().count();
+        let reporting = self.samples.len();
         let is_silent = |id: &&NodeId| !self.samples.contains_key(id);
         Turnout {
             reporting,
@@ -115,7 +114,7 @@ impl Comparison {
 }
 
 /// Returns the time on which `needed` of the readings agree, which must be more than half of them.
-pub(super) fn agreed_by(readings: &[ClockReading], needed: usize) -> MajorityTime {
+fn agreed_by(readings: &[ClockReading], needed: usize) -> MajorityTime {
     assert!(
         needed <= readings.len() && needed * 2 > readings.len(),
         "two majorities have a clock in common"

@@ -21,7 +21,7 @@ mod own;
 use std::collections::BTreeSet;
 
 use self::{
-    comparison::{Comparison, SAMPLE_MS, agreed_by},
+    comparison::{Comparison, SAMPLE_MS},
     own::OwnClock,
 };
 use crate::{
@@ -157,14 +157,14 @@ impl Clock {
         self.compare(now);
     }
 
-    /// Takes the clock in a Fetch; `None` from an older release.
-    pub(crate) fn on_follower(&mut self, now: Instant, id: NodeId, reading: Option<ClockReading>) {
+    /// Takes the clock in a Fetch.
+    pub(crate) fn on_follower(&mut self, now: Instant, id: NodeId, reading: ClockReading) {
         if let Some(comparison) = self
             .comparison
             .as_mut()
             .filter(|_| self.drains_until <= now)
         {
-            comparison.record(now, id, reading.map(|reading| reading.plus(-millis(now))));
+            comparison.record(now, id, reading.plus(-millis(now)));
             self.compare(now);
         }
     }
@@ -172,13 +172,6 @@ impl Clock {
     pub(crate) fn on_leader(&mut self, now: Instant, time: MajorityTime) {
         if self.drains_until <= now {
             self.adopt(time.plus(-millis(now)));
-        }
-    }
-
-    /// A leader of an older release compares nothing, which leaves this node's own clock.
-    pub(crate) fn on_older_leader(&mut self) {
-        if let Some(own) = self.own {
-            self.adopt(agreed_by(&[own.offsets], 1));
         }
     }
 
@@ -228,7 +221,7 @@ impl Clock {
         let (Some(comparison), Some(own)) = (&mut self.comparison, self.own) else {
             return;
         };
-        comparison.record(now, self.node_id, Some(own.offsets));
+        comparison.record(now, self.node_id, own.offsets);
 
         let waits = !self.planted.has(Planted::MINORITY_DECIDES_TIME);
         let wait_ms = if waits { self.limits.jump_wait_ms } else { 0 };

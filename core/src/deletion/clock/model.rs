@@ -56,7 +56,7 @@ fn exchange(nodes: &mut [Node], leader: usize, now: Instant, loss: f64, rng: &mu
     for index in (0..nodes.len()).filter(|index| *index != leader && !rng.random_bool(loss)) {
         let [follower, leader] = nodes.get_disjoint_mut([index, leader]).unwrap();
         if let (Some(clock), Some(leader)) = (&mut follower.clock, &mut leader.clock) {
-            leader.on_follower(now, follower.id, clock.reading());
+            leader.on_follower(now, follower.id, clock.reading().unwrap());
             if let Some(time) = leader.majority_time(now) {
                 clock.on_leader(now, time);
             }

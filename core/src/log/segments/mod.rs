@@ -4,7 +4,11 @@ mod deletion;
 mod files;
 mod indexes;
 
-use std::{collections::BTreeMap, ops::{Deref, Range}, hash::Hasher as _};
+use std::{
+    collections::BTreeMap,
+    hash::Hasher as _,
+    ops::{Deref, Range},
+};
 
 use fnv::FnvHasher;
 

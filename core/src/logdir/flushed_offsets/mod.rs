@@ -209,9 +209,7 @@ impl FlushedOffsets {
 
     /// Takes the logs whose lowered offsets are durable.
     pub fn take_lowered(&mut self) -> Vec<TopicIdPartition> {
-        std::mem::take(&mut self.lowered)
-            .into_iter()
-            .collect()
+        std::mem::take(&mut self.lowered).into_iter().collect()
     }
 
     fn step_lowering(

@@ -56,10 +56,7 @@ impl LocalCalls {
         if self.listings.remove(&call) {
             match (response, &mut self.groups) {
                 (Some(ResponseBody::ListGroups(body)), Some(groups)) if body.error_code == 0 => {
-                    // A broker of release 0.2.0 lists all its groups, which says nothing.
-                    if body.has_payload::<GroupsOfLink>() {
-                        groups.extend(body.groups.iter().map(|group| group.group_id.to_string()));
-                    }
+                    groups.extend(body.groups.iter().map(|group| group.group_id.to_string()));
                 }
                 _ => self.groups = None,
             }

@@ -5,27 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::{Job, Queue, Reading, access::OPEN_WITHOUT_ACL, configs::note_default, topics::Topics};
-use crate::{
-    client::source::{SourceClient, SourceResponse},
-    config::broker_keys,
-    controller::image::ResourceKind,
-    ids::{Epoch, NodeId, Offset, TopicPartition},
-    mirror::{
-        Host, batches,
-        notes::Notes,
-        requests::{self, EARLIEST, LATEST},
-    },
-    planted::PlantedSet,
-    protocol::{
-        messages::{
-            DescribeConfigsRequestData, DescribeConfigsResource, DescribeLogDirsRequestData,
-        },
-        private::linking::{FailureKind, NoteKind, TopicSize},
-        source_fetch::{SourceFetch, TOPIC_ID_SINCE},
-        text,
-    },
-    time::Instant,
-};
+use crate::{client::source::{SourceClient, SourceResponse}, config::broker_keys, controller::image::ResourceKind, ids::{Epoch, NodeId, Offset, TopicPartition}, mirror::{Host, batches, notes::Notes, requests::{self, EARLIEST, LATEST}}, planted::PlantedSet, protocol::{messages::{DescribeConfigsRequestData, DescribeConfigsResource, DescribeLogDirsRequestData}, private::linking::{FailureKind, NoteKind, TopicSize, TopicSizes}, source_fetch::{SourceFetch, TOPIC_ID_SINCE}, text}, time::Instant};
 
 /// Each partition costs a request, so beyond this many, each topic gets an equal share, and at least one.
 const SAMPLED_PARTITIONS_MAX: usize = 2_000;
@@ -249,9 +229,9 @@ impl Inspection {
         Some(())
     }
 
-    pub(super) fn sizes(&self) -> BTreeMap<String, TopicSize> {
+    pub(super) fn sizes(&self) -> TopicSizes {
         let add = |sum: Option<i64>, more: Option<i64>| Some(sum?.saturating_add(more?));
-        let mut sizes = BTreeMap::new();
+        let mut sizes = TopicSizes::new();
         for (name, measured) in &self.0 {
             let size = sizes.entry(name.topic.to_string()).or_insert(TopicSize {
                 offsets: Some(0),

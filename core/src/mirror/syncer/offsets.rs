@@ -330,7 +330,6 @@ impl PendingOffsets {
             return;
         };
         let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-        // A coordinator of release 0.2.0 does not say whether the offsets differ.
         match response.payload() {
             Some(OffsetConflicts(conflicts)) if code == ErrorCode::NonEmptyGroup => {
                 self.conflicts.entry(group).or_default().extend(conflicts)

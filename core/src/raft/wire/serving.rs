@@ -120,13 +120,17 @@ impl PeerCall {
     ///
     /// Returns an [`EncodeError`] for a version that is not served.
     pub fn refuse(self, _fault: WireFault) -> Result<Frame, EncodeError> {
-        let error = PeerReply {
-            error: ErrorCode::InvalidRequest,
+        self.answer(&self.rejection(ErrorCode::InvalidRequest), None)
+    }
+
+    /// Returns a reply that has only this error.
+    pub(crate) fn rejection(self, error: ErrorCode) -> PeerReply {
+        PeerReply {
+            error,
             epoch: None,
             leader: None,
             body: self.empty_body(),
-        };
-        self.answer(&error, None)
+        }
     }
 
     fn empty_body(self) -> ReplyBody {

@@ -13,10 +13,8 @@ use crate::registry::{Code, Command, Content, Guid, Reply, Version, contexts::un
 pub(super) async fn schema(request: &Request<'_, impl Host>, id: i32) -> Result<Value> {
     request.reject(&["findTags"])?;
     let found = find(request, id, Permission::Read).await?;
-    let mut schema = formatted(request, found.content).await?;
-    if let Some(version) = found.version {
-        schema = with_version(schema, &found.subject, version);
-    }
+    let schema = formatted(request, found.content).await?;
+    let mut schema = with_version(schema, &found.subject, found.version);
     if request.flag("fetchMaxId") {
         schema["maxId"] = json!(found.max_id);
     }
@@ -75,40 +73,27 @@ pub(super) async fn of_guid(request: &Request<'_, impl Host>, guid: &str) -> Res
 struct Found {
     content: Content,
     subject: String,
-    /// A leader of an earlier release does not send it.
-    version: Option<Version>,
+    version: Version,
     max_id: i32,
 }
 
 async fn find(request: &Request<'_, impl Host>, id: i32, permission: Permission) -> Result<Found> {
     let subject = unqualified(request.parameter("subject"))?.to_owned();
-    let (leader, command) = (request.leader(), Command::Lookup { id, subject });
-    let (content, mut sample, max_id): (_, Vec<_>, _) =
-        match leader.run_or(command, Command::Schema(id)).await? {
-            Reply::Found {
-                content,
-                uses,
-                max_id,
-            } => {
-                let uses = uses.into_iter().map(|(name, it)| (name, Some(it)));
-                (content, uses.collect(), max_id)
-            }
-            Reply::Schema {
-                content,
-                subjects,
-                max_id,
-            } => {
-                let uses = subjects.into_iter().map(|name| (name, None));
-                (content, uses.collect(), max_id)
-            }
-            _ => return Err(unexpected_reply()),
-        };
+    let found = request
+        .leader()
+        .run(Command::Lookup { id, subject })
+        .await?;
+    let Reply::Found {
+        content,
+        uses: mut sample,
+        max_id,
+    } = found
+    else {
+        return Err(unexpected_reply());
+    };
     retain_permitted(request, permission, &mut sample).await?;
     if sample.is_empty() {
-        let (subject, version) = permitted_uses(request, id, permission)
-            .await?
-            .swap_remove(0);
-        sample.push((subject, Some(version)));
+        sample = permitted_uses(request, id, permission).await?;
     }
     let (subject, version) = sample.swap_remove(0);
     Ok(Found {

@@ -1,22 +1,13 @@
 //! Commands with their replies. During an upgrade, a command that the leader lacks falls back to an older one.
 
 use super::{Host, Result};
-use crate::registry::{
-    Code, Command, Content, Error, Outcome, Reply, Subject, Version, unknown_command,
-};
+use crate::registry::{Code, Command, Content, Error, Outcome, Reply, Subject, Version};
 
 pub(super) struct LeaderClient<'a, H>(pub(super) &'a H);
 
 impl<H: Host> LeaderClient<'_, H> {
     pub(super) async fn run(&self, command: Command) -> Outcome {
         self.0.run(command).await
-    }
-
-    pub(super) async fn run_or(&self, command: Command, older: Command) -> Outcome {
-        match self.run(command).await {
-            Err(error) if error == unknown_command() => self.run(older).await,
-            outcome => outcome,
-        }
     }
 
     pub(super) async fn subject(&self, name: &str) -> Result<Subject> {
@@ -67,20 +58,13 @@ impl<H: Host> LeaderClient<'_, H> {
         limit: usize,
     ) -> Result<Vec<Subject>> {
         let prefix = prefix.to_owned();
-        let older = Command::Subjects {
-            prefix: prefix.clone(),
-            after: after.clone(),
-        };
         let limit = limit.try_into().unwrap_or(u32::MAX);
         match self
-            .run_or(
-                Command::Page {
-                    prefix,
-                    after,
-                    limit,
-                },
-                older,
-            )
+            .run(Command::Page {
+                prefix,
+                after,
+                limit,
+            })
             .await?
         {
             Reply::Subjects(page) => Ok(page),

@@ -14,7 +14,7 @@ use serde_json::json;
 use super::*;
 use crate::{
     planted::PlantedSet,
-    registry::{Command, Content, Outcome, Reply, Store, decide, unknown_command},
+    registry::{Command, Content, Outcome, Reply, Store, decide},
 };
 
 const REFERENCE: &str = "'references':[{'name':'b','subject':'base','version':1}]";
@@ -45,7 +45,7 @@ impl Schema for Words {
     }
 
     fn incompatibilities(&self, writer: &Self) -> Result<Vec<String>, String> {
-        Ok(Vec::from_iter(&writer.resolved - &self.resolved))
+        Ok(Vec::from_iter(writer.resolved.difference(&self.resolved).cloned()))
     }
 }
 
@@ -54,8 +54,6 @@ struct Node {
     api: Api,
     store: RefCell<Store>,
     denied: Vec<(Permission, &'static str)>,
-    /// The leader is of the release before `Command::Lookup`.
-    is_old: bool,
     is_below_min_isr: bool,
     /// Requests that get in before the next registration.
     rival: Cell<Option<&'static str>>,
@@ -68,14 +66,8 @@ impl Host for Node {
 
     async fn run(&self, command: Command) -> Outcome {
         assert!(command.is_lookup() || !self.is_below_min_isr, "{command:?}");
-        match command {
-            Command::Lookup { .. } | Command::Version { .. } | Command::Page { .. }
-                if self.is_old =>
-            {
-                return Err(unknown_command());
-            }
-            Command::Register(_) => self.check(self.rival.take().unwrap_or_default()),
-            _ => {}
+        if let Command::Register(_) = command {
+            self.check(self.rival.take().unwrap_or_default());
         }
         let mut store = self.store.borrow_mut();
         let (records, reply) = decide(&store, command, PlantedSet::NONE)?;
@@ -423,18 +415,6 @@ fn consumer_needs_no_commit() {
         GET /subjects/base/versions/1/schema => 'secret'",
         node.guid(2)
     ));
-}
-
-#[test]
-fn requests_work_with_a_leader_of_the_previous_release() {
-    let mut node = Node::with_reference();
-    node.is_old = true;
-    node.check(
-        "GET /schemas/ids/1 => {'schema':'secret'}
-        GET /subjects/a/versions/1 => {'id':2}
-        GET /subjects?limit=1 => ['a']
-        POST /subjects/a/versions x,y,secret => {'version':2}",
-    );
 }
 
 #[test]

@@ -362,7 +362,7 @@ fn compacted_log_that_loses_committed_records_is_saved_and_fetched_again_from_it
     for (compact, first_saved) in [(false, 2), (true, 0)] {
         let mut follower = Follower::new(4).after(elections(None, 4));
         let mut settings = (*settings(FlushPolicy::Durable)).clone();
-        Arc::make_mut(&mut settings.log).compact = compact;
+        Arc::make_mut(&mut settings.log).cleanup_policy.compact = compact;
         follower.act(|partition, _, effects| partition.set_settings(settings.into(), effects));
         assert_eq!(follower.diverge(1, 2), Reaction::SavesTail);
         follower.broker.storage_step(0, &mut follower.disk);

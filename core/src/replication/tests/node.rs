@@ -52,13 +52,13 @@ pub(super) fn settings(flush_policy: FlushPolicy) -> Arc<TopicSettings> {
             segment_bytes: 900,
             index_interval_bytes: 200,
             file_delete_delay_ms: 100,
+ flush_messages: i64::MAX,
+ flush_ms: i64::MAX,
             ..LogConfig::default()
         }),
         produce_rules: ProduceRules::default(),
         rule: flush_policy,
         min_insync_replicas: 2,
-        flush_messages: i64::MAX,
-        flush_ms: i64::MAX,
     })
 }
 
@@ -343,7 +343,12 @@ impl Broker {
             partition: 0,
         };
         let taken = self.step(ms, |partitions, context, slot| {
-            partitions.append(context, slot, batch, acks, token).is_ok()
+            let Some(partition) = partitions.get(slot).filter(|it| it.check_writable(acks).is_ok()) else {
+                return false;
+            };
+            let sequenced = partition.log().producers().check(batch.header(), context.planted).unwrap();
+            let batch = crate::replication::SequencedBatch::new(batch, sequenced);
+            partitions.append_sequenced(context, slot, batch, acks, token).is_ok()
         });
         self.turn(ms, disk);
         taken

@@ -7,10 +7,10 @@ mod stdout;
 mod writer;
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     io::{self, BufWriter, StdoutLock, Write},
     process::ExitCode,
-    cell::Cell,
     time::Duration,
 };
 

@@ -40,12 +40,11 @@ pub(super) async fn run(
         print("Users, quotas, share groups and transactional ids do not carry over.")?;
     } else if !is_refused {
         session.command(LinkAction::Create(spec)).await?;
-        let status = session
+        session
             .wait(SURVEY_TIMEOUT, |status| {
                 status.sync.is_some_and(|sync| sync.has_surveyed)
             })
             .await?;
-        settings.check_applied(&status.spec)?;
         print(format_args!(
             "Created link {}, which mirrors {counts}.",
             link.name

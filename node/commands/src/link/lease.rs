@@ -97,14 +97,9 @@ impl<'command> Lease<'command> {
             stores_checkpoints: link.checkpoints.is_some(),
             interrupts: signal(SignalKind::interrupt())?,
         };
-        // The way back must stay open from a cluster that has lost its quorum, or still runs release 0.2.0.
-        let is_released = link.spec.exclude_topics.is_none();
-        let result = if is_released {
-            Ok(())
-        } else {
-            lease.update(false).await
-        };
-        if is_released || result.as_ref().is_err_and(is_timeout) {
+        // The way back must stay open from a cluster that has lost its quorum.
+        let result = lease.update(false).await;
+        if result.as_ref().is_err_and(is_timeout) {
             print_note("Warning: this cluster cannot reject a second copy now, so run only one.");
             lease.owner = None;
             return Ok(lease);

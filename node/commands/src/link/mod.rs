@@ -173,19 +173,6 @@ impl Settings {
             exclude_groups: self.exclude_groups.clone(),
         }
     }
-
-    /// Brokers of release 0.2.0 would ignore the exclusions.
-    fn check_applied(&self, applied: &LinkSpec) -> Result<(), CommandError> {
-        let is_set = |regex: &Option<String>| regex.as_ref().is_some_and(|regex| !regex.is_empty());
-        if is_set(&self.exclude_topics) && applied.exclude_topics != self.exclude_topics
-            || is_set(&self.exclude_groups) && applied.exclude_groups != self.exclude_groups
-        {
-            return Err(failure(
-                "the link has no such exclusions; upgrade every node, then run `seedlog cluster upgrade`",
-            ));
-        }
-        Ok(())
-    }
 }
 
 pub async fn run(command: &LinkCommand) -> Result<(), CommandError> {
@@ -259,7 +246,6 @@ async fn alter(link: &Named, settings: &Settings) -> Result<(), CommandError> {
     let mut session = LinkSession::of(link)?.accepting_weaker(settings.force);
     let spec = settings.over(session.status().await?.spec);
     session.command(LinkAction::Alter(spec)).await?;
-    settings.check_applied(&session.status().await?.spec)?;
     confirm(session, link, "Altered").await
 }
 

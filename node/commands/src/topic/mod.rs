@@ -266,8 +266,8 @@ async fn describe(args: &DescribeArgs) -> Result<bool, CommandError> {
         topics: (!names.is_empty()).then_some(names),
     };
     let mut session = Session::new(&args.bootstrap)?;
-    let outcome = session.call(call).await?;
-    let AdminResult::Cluster(cluster) = outcome.response else {
+    let response = session.call(call).await?;
+    let AdminResult::Cluster(cluster) = response else {
         return Err(unexpected());
     };
     let good = cluster.topics.iter().filter(|(_, t)| !t.error.is_error());

@@ -78,7 +78,9 @@ fn layout_problem(line: &str) -> Option<&'static str> {
 fn csv_fields(line: &str) -> Vec<String> {
     let line = line.trim_end_matches('\r');
     let mut builder = ReaderBuilder::new();
-    builder.has_headers(false).terminator(Terminator::Any(b'\n'));
+    builder
+        .has_headers(false)
+        .terminator(Terminator::Any(b'\n'));
     let mut reader = builder.from_reader(line.strip_suffix(',').unwrap_or(line).as_bytes());
     let record = reader.records().flatten().next().unwrap_or_default();
     record.iter().map(str::to_owned).collect()

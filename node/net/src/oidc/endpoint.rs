@@ -87,7 +87,15 @@ impl Http {
         // Not a blocking task, for which a runtime would wait when it shuts down.
         let (body, tls) = (form.map(|it| it.body.clone()), self.tls.clone());
         let (sender, response) = oneshot::channel();
-        thread::Builder::new().spawn(move || sender.send(http::send(request, body, tls.as_ref(), TIMEOUT, BODY_BYTES_MAX)))?;
+        thread::Builder::new().spawn(move || {
+            sender.send(http::send(
+                request,
+                body,
+                tls.as_ref(),
+                TIMEOUT,
+                BODY_BYTES_MAX,
+            ))
+        })?;
         let (status, body) = response.await.map_err(io::Error::other)??;
 
         let text = format!("the issuer responded with status {status}");

@@ -143,7 +143,7 @@ fn provider(sources: &Sources) -> Result<Arc<CryptoProvider>, String> {
     deprecated,
     reason = "ring lacks post-quantum key exchange, but is the lighter provider to build"
 )]
-pub(super) fn ring_provider() -> CryptoProvider {
+pub fn ring_provider() -> CryptoProvider {
     ring::default_provider()
 }
 

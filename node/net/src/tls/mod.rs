@@ -17,9 +17,8 @@ mod stream;
 mod trust;
 mod verifier;
 
-pub(crate) use self::{stores::own_subject, stream::explain};
 pub use self::{
-    configs::server as server_config,
+    configs::{ring_provider, server as server_config},
     contexts::{Connector, Reloading},
     handshakes::{Step as HandshakeStep, Threads},
     peers::{ClientCertificate, TrustWatch},
@@ -28,3 +27,4 @@ pub use self::{
     stream::{RECORDS_BYTES_MAX, Tls, is_rejection, rejection},
     trust::NO_SYSTEM_CA,
 };
+pub(crate) use self::{stores::own_subject, stream::explain};

@@ -7,7 +7,6 @@ use pkcs8::der::Decode as _;
 use pkcs12::pfx::Pfx;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use crate::text_file::decode;
 use super::{
     jks::{Jks, JksError},
     key_choice::{Candidate, choose},
@@ -15,6 +14,7 @@ use super::{
     pem,
     trust::{Side, Trust},
 };
+use crate::text_file::decode;
 
 /// The settings that both sides of a connection read.
 pub const SETTINGS: [&str; 15] = [

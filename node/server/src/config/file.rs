@@ -5,7 +5,7 @@ use std::{io, path::Path};
 use seedlog_core::config::{OverrideMap, Property, broker_key, broker_keys};
 use seedlog_net::{
     settings_file::{Entry, entries, is_name_character, malformed},
-    text_file::read_properties,
+    text_file,
 };
 
 use super::{misspelt, retention};
@@ -13,7 +13,7 @@ use super::{misspelt, retention};
 /// Reads a properties file. Notes the values that a later line replaces, and the lines that are no settings.
 pub(super) fn read_properties(path: &Path, notes: &mut Vec<String>) -> io::Result<OverrideMap> {
     let (mut settings, mut strays) = (OverrideMap::new(), Vec::new());
-    for entry in entries(&read_properties(path)?).map_err(io::Error::other)? {
+    for entry in entries(&text_file::read_properties(path)?).map_err(io::Error::other)? {
         match entry {
             Entry::Stray(stray) if broker_key(&stray.name).is_none() => strays.push(stray),
             Entry::Setting(property) | Entry::Stray(property) => {

@@ -1,6 +1,6 @@
 //! `${provider:[path:]key}` placeholders, for the three config providers that Kafka ships (KIP-421).
 
-use std::{env, path::Path};
+use std::path::Path;
 
 use regex_lite::{Captures, Regex};
 use seedlog_core::config::{OverrideMap, broker_key, broker_keys, parse_properties};

@@ -7,13 +7,14 @@ use std::{
     time::Duration,
 };
 
-use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::CertificateDer};
+use rustls::{ClientConfig, RootCertStore, pki_types::CertificateDer};
 use ureq::{
     Agent, AsSendBody, Body,
     http::{Response, request::Builder},
 };
 
 use super::{THREADS, Variables, failure::Failure};
+use seedlog_net::tls::ring_provider;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -78,7 +79,7 @@ impl Client {
 fn agent(authorities: &[CertificateDer<'_>]) -> Agent {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(authorities.iter().cloned());
-    let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let tls = ClientConfig::builder_with_provider(Arc::new(ring_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
         .with_root_certificates(roots)

@@ -9,7 +9,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process};
-use seedlog::{
+use seedlog_server::{
     config::NodeConfig,
     shard::{Exit, Stop},
 };
@@ -87,7 +87,7 @@ fn toy_process() {
     ];
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let config = NodeConfig::from_settings(settings).unwrap();
-    let ended = seedlog::run(
+    let ended = seedlog_server::run(
         &config,
         |_, _, _| Toy::start_stuck(stuck),
         Stop::Signals,

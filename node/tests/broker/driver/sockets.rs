@@ -6,8 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use seedlog::shard::{Exit, Limits};
 use seedlog_core::protocol::FrameLimits;
+use seedlog_server::shard::{Exit, Limits};
 
 use super::toy::{
     self, APPEND, APPEND_DURABLY, CLOSE, Client, ECHO, LATER, MAKE_FILES, PROBE_ROUNDS, READ_OFTEN,

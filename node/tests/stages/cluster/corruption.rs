@@ -72,8 +72,6 @@ pub(crate) fn log_start(setting: &Setting, writer: &Path) -> String {
     trio.await_in_sync();
     elect(&trio, leader);
     verify(trio.addresses()[leader - 1], 100..1_000);
-    // Only a reassignment makes the other replicas lead.
-    crate::upgrade::enable_reassignments(&mut trio, leader);
     let result = verify_every_replica(&trio, leader, 100..1_000);
     assert_logged(trio.site_mut(leader), "log-start-offset-checkpoint");
     result

@@ -37,7 +37,7 @@ mod streams;
 mod tiering;
 mod toolbox;
 mod upgrade;
-mod upgrade_acls;
+mod upgrade_full_stop;
 mod verify;
 
 use std::{

@@ -218,10 +218,10 @@ pub(crate) fn two_disks_lost(setting: &Setting) -> String {
 }
 
 pub(crate) fn old_disks_return(setting: &Setting) -> String {
-    return_old_disks(setting, cluster(setting).0, |_| {})
+    return_old_disks(setting, cluster(setting).0)
 }
 
-pub(crate) fn return_old_disks(setting: &Setting, mut trio: Trio, on_return: fn(&Trio)) -> String {
+pub(crate) fn return_old_disks(setting: &Setting, mut trio: Trio) -> String {
     let address = trio.addresses()[2];
     trio.kill(&[3]);
     produce(trio.addresses()[0], TOPIC, 1);
@@ -236,7 +236,6 @@ pub(crate) fn return_old_disks(setting: &Setting, mut trio: Trio, on_return: fn(
             .then_some(())
     });
     trio.start(&[1, 2]);
-    on_return(&trio);
     await_whole(&trio);
     produce(address, TOPIC, 2);
     assert_holds(address, TOPIC, &[0, 2]);

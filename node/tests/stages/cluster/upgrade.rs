@@ -1,4 +1,4 @@
-//! Upgrades from the binary of an earlier release.
+//! Rolling upgrades from the binary of the previous release.
 
 use std::{
     env, fs,
@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use seedlog_core::protocol::ApiKey;
 use seedlog_test_support::{
     broker::{Process, Site, free_ports},
     features::{self, eventually},
@@ -28,7 +27,7 @@ use crate::{
     trio::{PARTITIONS, TOPIC, Trio},
 };
 
-const ALL: [(&str, Scenario); 7] = [
+const ALL: [(&str, Scenario); 6] = [
     ("forced quorum before finalization", forced_quorum),
     ("rolling upgrade", rolling_upgrade),
     ("old dedicated controller", old_controller),
@@ -37,18 +36,18 @@ const ALL: [(&str, Scenario); 7] = [
         "corrupt checkpoints before finalization",
         corrupt_checkpoints,
     ),
-    ("stored subnet", crate::upgrade_acls::stored_subnet),
     ("tiered cluster", tiered_cluster),
 ];
 
-/// The scenarios that the old release can run. ACLs came with level 3 and tiered storage with 5. From 8 on, no release ignores a subnet.
+/// The highest level of the previous release.
+const PREVIOUS_LEVEL: i16 = 8;
+
+/// An older release needs a full stop.
 pub(crate) fn scenarios() -> &'static [(&'static str, Scenario)] {
-    let applies = |(name, _): &(&str, Scenario)| match *name {
-        "stored subnet" => (3..8).contains(&OLD_LEVELS[0]),
-        "tiered cluster" => OLD_LEVELS[0] >= 5,
-        _ => true,
-    };
-    Vec::from_iter(ALL.into_iter().filter(applies)).leak()
+    match OLD_LEVELS[0] {
+        PREVIOUS_LEVEL.. => &ALL,
+        _ => &crate::upgrade_full_stop::ALL,
+    }
 }
 
 /// The levels of the first release, which does not report them itself.
@@ -83,12 +82,8 @@ static OLD_LEVELS: LazyLock<[i16; 4]> = LazyLock::new(|| {
     levels(process.address()).max(FIRST_LEVELS)
 });
 
-fn is_first_release() -> bool {
-    *OLD_LEVELS == FIRST_LEVELS
-}
-
 /// Runs `seedlog cluster upgrade`; the error is its standard error.
-fn finalize(address: SocketAddr) -> Result<(), String> {
+pub(crate) fn finalize(address: SocketAddr) -> Result<(), String> {
     let output = Command::new(paths::binary())
         .args(["cluster", "upgrade", "-b", &address.to_string()])
         .output()
@@ -97,21 +92,6 @@ fn finalize(address: SocketAddr) -> Result<(), String> {
         return Ok(());
     }
     Err(String::from_utf8_lossy(&output.stderr).into_owned())
-}
-
-/// Completes the upgrade that node `upgraded` began, if the cluster's level has no reassignments.
-pub(crate) fn enable_reassignments(trio: &mut Trio, upgraded: usize) {
-    let address = trio.addresses()[upgraded - 1];
-    if levels(address)[0] >= 3 {
-        return;
-    }
-    for id in (1..=3).filter(|id| *id != upgraded) {
-        assert!(trio.stop(id).success());
-        trio.install(id, &paths::binary());
-        trio.start(&[id]);
-        trio.await_in_sync();
-    }
-    trio.wait_for("finalization", || finalize(address).ok());
 }
 
 fn restart(trio: &mut Trio, load: &Load, id: usize, binary: &Path) {
@@ -124,21 +104,6 @@ fn restart(trio: &mut Trio, load: &Load, id: usize, binary: &Path) {
 
 fn assert_not_finalized(address: SocketAddr) {
     assert_eq!(levels(address), *OLD_LEVELS);
-    if !is_first_release() {
-        return;
-    }
-    let apis = features::api_versions(address).api_keys;
-    assert!(
-        apis.iter()
-            .all(|api| api.api_key != ApiKey::InitProducerId.key())
-    );
-    let message = features::find_coordinator(address)
-        .error_message
-        .unwrap_or_default();
-    assert!(
-        message.as_str().contains("seedlog cluster upgrade"),
-        "{message:?}"
-    );
 }
 
 fn forced_quorum(setting: &Setting) -> String {
@@ -153,16 +118,9 @@ fn forced_quorum(setting: &Setting) -> String {
     }
     assert_not_finalized(trio.addresses()[0]);
     recovery::produce(trio.addresses()[0], TOPIC, 0);
-    recovery::return_old_disks(setting, trio, |trio| {
-        // Below level 3 the voter set cannot grow again.
-        if is_first_release() {
-            trio.await_in_sync();
-            trio.wait_for("finalization", || finalize(trio.addresses()[2]).ok());
-        }
-    })
+    recovery::return_old_disks(setting, trio)
 }
 
-/// The old release writes no checksums.
 fn corrupt_checkpoints(setting: &Setting) -> String {
     corruption::epoch_checkpoint(setting, &old_binary());
     corruption::log_start(setting, &old_binary())
@@ -177,7 +135,7 @@ fn rolling_upgrade(setting: &Setting) -> String {
     run.round("upgrade of each node", |trio, load| {
         for id in 1..=3 {
             // Until one node is upgraded, a later release has nothing to finalize.
-            if id > 1 || is_first_release() {
+            if id > 1 {
                 finalize(addresses[0]).expect_err("a node runs the old release");
             }
             restart(trio, load, id, &new);
@@ -188,15 +146,13 @@ fn rolling_upgrade(setting: &Setting) -> String {
         "outage, then rollback of each node and another upgrade",
         |trio, load| {
             // The old release must read whatever the new one writes before finalization, also during a recovery.
-            if !is_first_release() {
-                features::producer_id(addresses[0]);
-                features::commit(addresses[0], TOPIC, 5);
-            }
+            features::producer_id(addresses[0]);
+            features::commit(addresses[0], TOPIC, 5);
             trio.kill(&[1, 2, 3]);
             trio.start(&[1, 2, 3]);
             trio.await_in_sync();
             (1..=3).for_each(|id| restart(trio, load, id, &old));
-            assert!(is_first_release() || features::committed(addresses[0]) == Some(5));
+            assert_eq!(features::committed(addresses[0]), Some(5));
             (1..=3).for_each(|id| restart(trio, load, id, &new));
         },
     );
@@ -311,12 +267,7 @@ fn old_controller(setting: &Setting) -> String {
         assert!(error.contains(reason), "{error}");
         assert_not_finalized(broker);
     };
-    let [old_leader, old_voter] = if is_first_release() {
-        ["older release", "Controller 3 does not support"]
-    } else {
-        ["Local controller", "Controller 3 only supports"]
-    };
-    assert_rejected(old_leader);
+    assert_rejected("Local controller");
     let _upgraded = [(0, first), (1, second)].map(|(index, process)| {
         assert!(process.stop().success());
         sites[index].install(&paths::binary());
@@ -325,7 +276,7 @@ fn old_controller(setting: &Setting) -> String {
     assert!(third.stop().success());
     assert_rejected("Controller 3 did not respond");
     let third = sites[2].start();
-    assert_rejected(old_voter);
+    assert_rejected("Controller 3 only supports");
     assert!(third.stop().success());
     sites[2].install(&paths::binary());
     let third = sites[2].start();

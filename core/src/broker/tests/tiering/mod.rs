@@ -12,31 +12,7 @@ use super::{
     cluster::{Net, REPLICA},
     producer::{outcome, request},
 };
-use crate::{
-    batch::BatchIter,
-    controller::{
-        decide::remote_logs::commit_request,
-        image::{Manifest, MetadataImage},
-    },
-    ids::{Epoch, NodeId, TopicIdPartition},
-    protocol::{
-        ErrorCode,
-        health::Condition,
-        messages::{
-            AlterConfigsResource, AlterableConfig, CreatableReplicaAssignment,
-            CreatableTopicConfig, DeleteRecordsPartition, DeleteRecordsRequestData,
-            DeleteRecordsTopic, DeleteTopicsRequestData, FetchRequestData,
-            IncrementalAlterConfigsRequestData,
-            wire::{fetch_request::FetchPartition, fetch_response::PartitionData},
-        },
-        text,
-    },
-    remote::{
-        StoreError, StoreOp, StoreResult,
-        keys::{Keys, ObjectName},
-    },
-    test_requests::{creatable_topic, create_topics_request, fetch_topic},
-};
+use crate::{batch::BatchIter, controller::{decide::remote_logs::commit_request, image::{Manifest, MetadataImage}}, ids::{Epoch, NodeId, TopicIdPartition}, protocol::{ErrorCode, health::Condition, messages::{AlterConfigsResource, AlterableConfig, CreatableReplicaAssignment, CreatableTopicConfig, DeleteRecordsPartition, DeleteRecordsRequestData, DeleteRecordsTopic, DeleteTopicsRequestData, FetchRequestData, IncrementalAlterConfigsRequestData, wire::{fetch_request::FetchPartition, fetch_response::PartitionData}}, text}, remote::{StoreError, StoreOp, StoreResult, keys::{Keys, ObjectName}}, test_requests::{creatable_topic, create_topics_request, fetch_topic}, broker::Call};
 
 type Config = (&'static str, &'static str);
 

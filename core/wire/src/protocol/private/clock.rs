@@ -60,7 +60,6 @@ impl Payload for LeaderTime {
         data.into()
     }
 
-    /// Never fails: a missing payload would mean that the leader is of an older release.
     fn decode(mut data: Bytes) -> Option<Self> {
         let mut read = || {
             let time = MajorityTime {

@@ -73,6 +73,8 @@ pub enum ConditionKind {
     ClockJumped,
     /// The files of the Kafka node that a broker has imported still take space.
     KafkaFiles,
+    /// The active controller rejects a node that is older than the previous release.
+    ReleaseTooOld,
 }
 
 impl ConditionKind {
@@ -104,6 +106,7 @@ impl ConditionKind {
         Self::TruncationRejected,
         Self::ClockJumped,
         Self::KafkaFiles,
+        Self::ReleaseTooOld,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -136,6 +139,7 @@ impl ConditionKind {
             Self::TruncationRejected => "truncation_rejected",
             Self::ClockJumped => "clock_jumped",
             Self::KafkaFiles => "kafka_files",
+            Self::ReleaseTooOld => "release_too_old",
             Self::Unknown => "unknown",
         }
     }
@@ -213,7 +217,7 @@ pub struct HealthReport {
     pub internal_partitions_to_grow: usize,
     /// The conditions of all nodes.
     pub conditions: Vec<Condition>,
-    /// From a field of its own; `None` if the controller runs Kafka or a release before 0.2.0.
+    /// From a field of its own; `None` if the controller runs Kafka.
     #[doc(hidden)]
     pub releases: Option<ReleaseReport>,
 }
@@ -242,7 +246,7 @@ impl Payload for HealthReport {
 pub struct BrokerHealth {
     /// Whether a stalled disk is why the heartbeat requests fencing.
     pub is_disk_stalled: bool,
-    /// `None` from a release before 0.2.0.
+    /// `None` until the broker adds it, just before it sends the heartbeat.
     pub report: Option<BrokerReport>,
 }
 

@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// What a node reports with each fetch of the metadata log. A release before 0.2.0 reports nothing.
+/// What a node reports with each fetch of the metadata log.
 ///
 /// It is the text `clock WALL STEADY release VERSION LEVEL`, to which a later release may append.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

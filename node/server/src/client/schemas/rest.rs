@@ -136,8 +136,11 @@ impl Server {
     fn send(&self, path: &str, body: Option<&Value>) -> io::Result<(u16, Value)> {
         let mut head = Request::get(format!("{}{path}", self.url)).header("accept", MEDIA_TYPE);
         if let Some(credentials) = &self.credentials {
-            let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-            let header = runtime.block_on(async { timeout(self.timeout, credentials.header()).await })??;
+            let runtime = runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?;
+            let header =
+                runtime.block_on(async { timeout(self.timeout, credentials.header()).await })??;
             head = head.header("authorization", header);
         }
         if body.is_some() {
@@ -145,7 +148,13 @@ impl Server {
         }
 
         let body = body.map(Value::to_string);
-        let (status, bytes) = http::send(head, body, self.tls.as_ref(), self.timeout, RESPONSE_BYTES_MAX)?;
+        let (status, bytes) = http::send(
+            head,
+            body,
+            self.tls.as_ref(),
+            self.timeout,
+            RESPONSE_BYTES_MAX,
+        )?;
         Ok((
             status.as_u16(),
             serde_json::from_slice(&bytes).unwrap_or_default(),

@@ -11,7 +11,6 @@ use std::{
 };
 
 use bytes::{BufMut, Bytes, BytesMut};
-use seedlog::Machine;
 use seedlog_core::{
     broker::{Call, Effect},
     event::Event,
@@ -22,6 +21,7 @@ use seedlog_core::{
     },
     time::{Instant, Now},
 };
+use seedlog_server::Machine;
 
 pub(crate) use self::server::{Client, Server, TIMEOUT, frame};
 

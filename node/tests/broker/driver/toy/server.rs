@@ -9,11 +9,11 @@ use std::{
     time::Duration,
 };
 
-use seedlog::{
+use seedlog_core::event::Event;
+use seedlog_server::{
     Clock,
     shard::{Exit, Limits, ShardResources, Stop, serve},
 };
-use seedlog_core::event::Event;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::{RANGE, Toy};

@@ -1,7 +1,7 @@
 //! The payloads of cluster links.
 //!
 //! They are JSON, so a later release may add members.
-//! A response must never have a new enum variant, since a released command could not read it.
+//! A response must never have a new enum variant, since the previous release could not read it.
 
 mod checkpoint;
 mod notes;
@@ -21,7 +21,7 @@ pub use self::{
     sightings::{Sighting, Sightings},
     status::{
         Cutover, Failure, FailureKind, LeaderStatus, LinkReport, LinkStatus, MirrorState,
-        MirrorStatus, OpenTransaction, Phase, Preview, Readings, Skipped, SyncStatus, TopicSize,
+        MirrorStatus, OpenTransaction, Phase, Preview, Readings, Skipped, SyncStatus, TopicSize, TopicSizes,
     },
 };
 use super::{Carrier, encoding::json_payload};
@@ -148,7 +148,7 @@ pub struct OffsetConflict {
     pub source: Offset,
 }
 
-/// The conflicts of a link's commit. A coordinator of release 0.2.0 sends no list.
+/// The conflicts of a link's commit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetConflicts(pub Vec<OffsetConflict>);
 
@@ -156,7 +156,7 @@ json_payload!(OffsetConflicts);
 
 /// Limits ListGroups to the groups whose offsets the link with this id has stored.
 ///
-/// Release 0.2.0 ignores it, so a response repeats it to show that its list is limited.
+/// The response repeats it, without which release 0.4.0 discards the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupsOfLink(pub Uuid);
 

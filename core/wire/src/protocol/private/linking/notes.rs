@@ -41,7 +41,7 @@ pub struct Note {
     pub text: String,
 }
 
-/// Release 0.2.0 cannot read the later kinds, so they travel in a member of their own.
+/// The form that release 0.4.0 sends and reads: `Conflict` and `Stale` travel in a member of their own.
 #[derive(Serialize, Deserialize)]
 struct EncodedNote {
     kind: NoteKind,
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn later_kind_reads_as_a_released_one_without_its_member() {
+    fn kind_travels_in_the_member_that_the_previous_release_reads() {
         let note = Note {
             kind: NoteKind::Stale,
             text: "old".to_owned(),
@@ -134,8 +134,8 @@ mod tests {
         let encoded = serde_json::to_value(&note).unwrap();
         assert_eq!(encoded["kind"], "Differs");
         assert_eq!(serde_json::from_value::<Note>(encoded).unwrap(), note);
-        let released = serde_json::from_str::<Note>(r#"{"kind":"Waiting","text":""}"#);
-        assert_eq!(released.unwrap().kind, NoteKind::Waiting);
+        let plain = serde_json::from_str::<Note>(r#"{"kind":"Waiting","text":""}"#);
+        assert_eq!(plain.unwrap().kind, NoteKind::Waiting);
     }
 
     #[test]

@@ -325,6 +325,9 @@ impl LinkStatus {
     }
 }
 
+/// By topic name.
+pub type TopicSizes = BTreeMap<String, TopicSize>;
+
 /// How much a topic holds at the source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicSize {
@@ -343,7 +346,7 @@ pub struct Preview {
     pub groups: usize,
     /// By topic.
     #[serde(default)]
-    pub sizes: BTreeMap<String, TopicSize>,
+    pub sizes: TopicSizes,
     /// What would not carry over.
     pub notes: Vec<Note>,
 }
