@@ -2,7 +2,10 @@
 
 use std::{fmt, time::Duration};
 
-use seedlog_core::planted::{Planted, PlantedSet};
+use seedlog_core::{
+    ids::NodeId,
+    planted::{Planted, PlantedSet},
+};
 use seedlog_sim::{
     broker::today,
     plan::{Fault, Plan, PlanError},
@@ -62,7 +65,7 @@ impl Capsule {
     fn swarm_scenario(&self, planted: PlantedSet) -> Scenario {
         let mut scenario = self.family.plain_scenario(self.seed, planted);
         let mut faults = self.plan.faults.iter();
-        if faults.any(|fault| matches!(fault.what, Fault::Join { node: 1 })) {
+        if faults.any(|fault| matches!(fault.what, Fault::Join { node: NodeId(2) })) {
             scenario = seedlog_sim::nemesis::with_growth(scenario, self.seed);
         }
         let mut faults = self.plan.faults.iter();
@@ -200,7 +203,7 @@ impl fmt::Display for Capsule {
 pub fn fingerprint(report: &Report) -> Option<String> {
     let finding = report.findings.failed.first()?;
     let guarantee: String = finding
-        .promised
+        .guarantee
         .chars()
         .filter(|c| !c.is_ascii_digit())
         .collect();

@@ -105,8 +105,8 @@ pub fn activity(reports: &[Report], name: &str) -> u64 {
 
 /// Counts the Produce requests that were rejected with this error code.
 #[must_use]
-pub fn refused(reports: &[Report], code: i16) -> u64 {
-    let of = |report: &Report| report.tally.refusals.get(&code).copied();
+pub fn rejected(reports: &[Report], code: i16) -> u64 {
+    let of = |report: &Report| report.tally.rejections.get(&code).copied();
     reports.iter().filter_map(of).sum()
 }
 

@@ -1,9 +1,9 @@
 //! Generates a random scenario from a seed, for `hunt`, the swarm tests and the drill. One swarm has one broker, the other three
 //! to five.
 
-use seedlog_core::planted::PlantedSet;
+use seedlog_core::{ids::NodeId, planted::PlantedSet};
 use seedlog_sim::{
-    disk::Damage,
+    disk::Corruption,
     group::MemberFault,
     nemesis::{self, CLUSTER_KINDS, KINDS},
     plan::{Fault, Glob, Trigger},
@@ -159,7 +159,7 @@ fn plain_single(seed: u64, planted: PlantedSet) -> Scenario {
     let scenario = nemesis::swarm(file, name, seed).planted(planted);
     let mut scenario = with_checkpoints(scenario, &mut stream);
     if stream.one_in(6) {
-        scenario = damaging_logs(scenario, &mut stream);
+        scenario = corrupting_logs(scenario, &mut stream);
     }
     scenario
 }
@@ -179,23 +179,29 @@ fn with_checkpoints(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
 }
 
 /// Corrupts log segments while their broker is down. Sometimes corrupts the index too, so that recovery reads the whole segment.
-fn damaging_logs(scenario: Scenario, stream: &mut Stream) -> Scenario {
+fn corrupting_logs(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let mut scenario = scenario.beyond_budget();
     for _ in 0..stream.within(1..=4) {
         let at = stream.within(15_000..=60_000);
-        let damage = *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove]);
+        let corruption = *stream.pick(&[
+            Corruption::FlipBit,
+            Corruption::Truncate,
+            Corruption::Zero,
+            Corruption::Remove,
+        ]);
         let down_ms = stream.magnitude(1..=500);
         let clean = stream.one_in(4);
         let dir = *stream.pick(&["t*", "t0-0", "t0-0", "t1-0"]);
-        let mut faults = vec![(damage, "log", clean)];
+        let mut faults = vec![(corruption, "log", clean)];
         if !clean && stream.one_in(2) {
-            let damage = *stream.pick(&[Damage::Remove, Damage::Zero, Damage::Cut]);
-            faults.push((damage, "index", false));
+            let corruption =
+                *stream.pick(&[Corruption::Remove, Corruption::Zero, Corruption::Truncate]);
+            faults.push((corruption, "index", false));
         }
-        for (damage, kind, clean) in faults {
-            let fault = Fault::Damage {
-                node: 0,
-                damage,
+        for (corruption, kind, clean) in faults {
+            let fault = Fault::CorruptOffline {
+                node: NodeId(1),
+                corruption,
                 file: Glob::new(&format!("{dir}/*.{kind}")),
                 down_ms,
                 clean,
@@ -212,14 +218,14 @@ mod tests {
 
     #[test]
     fn some_seeds_corrupt_logs_and_most_do_not() {
-        let damages = |seed: &u64| {
+        let corruptions = |seed: &u64| {
             let scenario = scenario(*seed, PlantedSet::NONE);
             let mut faults = scenario.planned().faults.iter();
             faults.any(|fault| {
-                matches!(&fault.what, Fault::Damage { file, .. } if file.matches("t0-0/0.log"))
+                matches!(&fault.what, Fault::CorruptOffline { file, .. } if file.matches("t0-0/0.log"))
             })
         };
-        let damaging = (0..300).filter(damages).count();
-        assert!((20..100).contains(&damaging), "{damaging} of 300");
+        let corrupting = (0..300).filter(corruptions).count();
+        assert!((20..100).contains(&corrupting), "{corrupting} of 300");
     }
 }

@@ -142,7 +142,7 @@ impl Sweep {
             let sum = self.kinds.entry(kind).or_default();
             sum.fired += tally.fired;
             sum.effective += tally.effective;
-            sum.refused += tally.refused;
+            sum.skipped += tally.skipped;
         }
         self.with_applications += usize::from(!report.activity.is_empty());
         self.add_coverage(report);
@@ -291,7 +291,7 @@ impl fmt::Display for Sweep {
             writeln!(
                 f,
                 "  {kind:<14} {:>8} {:>8} {:>8}{suffix}",
-                tally.fired, tally.effective, tally.refused
+                tally.fired, tally.effective, tally.skipped
             )?;
         }
         self.write_counts(f)?;

@@ -2,18 +2,19 @@
 //! coordinators and members fail.
 
 use seedlog_chaos_tests::seeds::{activity, check, effective};
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
-    disk::{Damage, Survival},
+    disk::{Corruption, Survival},
     group::{Group, MemberFault, Protocol},
     history::Acks,
-    plan::{Aim, ClockFault, Cutover, Fault, Glob, OperatorFault, SourceFault},
+    plan::{Aim, ClockFault, Cutover, Fault, Glob, OperatorFault, SourceFault, node_id},
     report::Report,
     scenario::{FlushPolicy, Producers, Scenario, SchemasTopic},
     transaction::{Processor, TransactionStep},
 };
 
 const CRASH: Fault = Fault::Crash {
-    node: 0,
+    node: NodeId(1),
     down_ms: 3_000,
 };
 const BLACKOUT: Fault = Fault::PowerLossAll {
@@ -78,7 +79,7 @@ fn churn(name: &str, group: Group, assignment: &str) {
             aimed(
                 coordinator,
                 Fault::Pause {
-                    node: 0,
+                    node: NodeId(1),
                     for_ms: 5_000,
                 },
             ),
@@ -100,14 +101,14 @@ fn churn(name: &str, group: Group, assignment: &str) {
 fn retries_across_failovers_are_stored_once_and_in_order() {
     let scenario = scenario("retries_across_failovers_are_stored_once_and_in_order")
         .shipped_producers(1)
-        .fault_at(3_000, aimed(Aim::Leader { place: 0 }, CRASH))
+        .fault_at(3_000, aimed(Aim::Leader { partition_ref: 0 }, CRASH))
         .fault_at(9_000, aimed(Aim::Controller, CRASH))
         .fault_at(
             15_000,
             aimed(
-                Aim::Leader { place: 1 },
+                Aim::Leader { partition_ref: 1 },
                 Fault::Pause {
-                    node: 0,
+                    node: NodeId(1),
                     for_ms: 6_000,
                 },
             ),
@@ -123,13 +124,18 @@ fn producer_state_survives_power_loss_and_corrupt_snapshots() {
     let mut scenario = scenario("producer_state_survives_power_loss_and_corrupt_snapshots")
         .fault_at(10_000, BLACKOUT);
     for node in 0..3 {
-        for damage in [Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove] {
+        for corruption in [
+            Corruption::FlipBit,
+            Corruption::Truncate,
+            Corruption::Zero,
+            Corruption::Remove,
+        ] {
             let file = Glob::new("*.snapshot");
             scenario = scenario.fault_at(
                 10_010,
-                Fault::Damage {
-                    node,
-                    damage,
+                Fault::CorruptOffline {
+                    node: node_id(node),
+                    corruption,
                     file,
                     down_ms: 200,
                     clean: false,
@@ -209,7 +215,7 @@ fn offsets_of_an_idle_member_outlive_their_retention() {
     let jump = aimed(
         scenario.coordinator("g"),
         Fault::Clock {
-            node: 0,
+            node: NodeId(1),
             fault: ClockFault::Jump { by_ms: 120_000 },
         },
     );
@@ -310,7 +316,7 @@ fn share_group_survives_failovers_of_its_leaders_and_coordinators() {
         .share_group(3, 25);
     let faults = [
         aimed(scenario.share_coordinator(), CRASH),
-        aimed(Aim::Leader { place: 0 }, CRASH),
+        aimed(Aim::Leader { partition_ref: 0 }, CRASH),
         BLACKOUT,
     ];
     for (at, fault) in (2_000..).step_by(8_000).zip(faults) {
@@ -330,7 +336,7 @@ fn dead_letters_survive_failovers_and_power_loss() {
         .dead_letters();
     let faults = [
         aimed(scenario.dead_letter_leader(), CRASH),
-        aimed(Aim::Leader { place: 0 }, CRASH),
+        aimed(Aim::Leader { partition_ref: 0 }, CRASH),
         BLACKOUT,
     ];
     for (at, fault) in (2_000..).step_by(8_000).zip(faults) {
@@ -344,7 +350,7 @@ fn dead_letters_survive_failovers_and_power_loss() {
 fn schemas_survive_compaction_a_failover_and_power_loss_of_all() {
     let scenario = scenario("schemas_survive_compaction_a_failover_and_power_loss_of_all")
         .schema_registry(4, SchemasTopic::Compacted)
-        .fault_at(8_000, aimed(Aim::SCHEMA_REGISTRY, CRASH))
+        .fault_at(8_000, aimed(Aim::SchemaRegistry, CRASH))
         .fault_at(18_000, BLACKOUT);
     let reports = run(
         &scenario,
@@ -371,7 +377,7 @@ fn link(name: &str, cutover: Cutover) -> Scenario {
         .replication(3, 2)
         .cluster_link(cutover, 12_000)
         .lasting_ms(28_000)
-        .fault_at(5_000, aimed(Aim::MIRROR, CRASH));
+        .fault_at(5_000, aimed(Aim::Mirror, CRASH));
     let faults = (0..)
         .step_by(1_500)
         .zip([Compact, Gap(5 << 30), AddPartition, Elect(1), Trim(0)]);
@@ -462,7 +468,12 @@ fn empty_mirror_reports_the_offsets_that_it_skips() {
 /// The source's tombstones expire during its outage, on the seeds with a short `delete.retention.ms`.
 #[test]
 fn clock_that_was_ahead_hides_no_missed_tombstone() {
-    let clock = |off_ms| Fault::Operator(OperatorFault::SetClock { node: 0, off_ms });
+    let clock = |off_ms| {
+        Fault::Operator(OperatorFault::SetClock {
+            node: NodeId(1),
+            off_ms,
+        })
+    };
     let scenario = single_link("clock_that_was_ahead_hides_no_missed_tombstone")
         .lasting_ms(45_000)
         .fault_at(3_000, clock(86_400_000))

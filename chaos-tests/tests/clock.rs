@@ -1,9 +1,10 @@
 //! Scenarios with clocks that jump, drift, flip and freeze.
 
 use seedlog_chaos_tests::seeds::{check, effective};
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
     history::Acks,
-    plan::{Audit, ClockFault, Cutover, Fault, OperatorFault},
+    plan::{Audit, ClockFault, Cutover, Fault, OperatorFault, node_id},
     scenario::{FlushPolicy, Producers, Scenario},
 };
 
@@ -17,7 +18,10 @@ fn scenario(name: &str) -> Scenario {
 }
 
 fn clock(fault: ClockFault) -> Fault {
-    Fault::Clock { node: 0, fault }
+    Fault::Clock {
+        node: NodeId(1),
+        fault,
+    }
 }
 
 /// The wall clock jumps by a day in both directions under load, without affecting offsets, responses or records.
@@ -63,7 +67,10 @@ fn only_short_stalls_meet_a_cluster_link() {
 /// The crashes interrupt the operator, which leaves two voters and a third broker. Found by seed 0x8e008a of the cluster swarm.
 #[test]
 fn producers_expire_while_one_of_two_voters_has_a_wrong_clock() {
-    let audit = |audit| Fault::Audit { audit, place: 0 };
+    let audit = |audit| Fault::Audit {
+        audit,
+        partition_ref: 0,
+    };
     let (node, off_ms) = (0, 54 * 86_400_000);
     let mut scenario = scenario("producers_expire_while_one_of_two_voters_has_a_wrong_clock")
         .brokers(3)
@@ -75,13 +82,16 @@ fn producers_expire_while_one_of_two_voters_has_a_wrong_clock() {
         .fault_at(3_000, audit(Audit::Voters))
         .fault_at(
             48_000,
-            Fault::Operator(OperatorFault::SetClock { node, off_ms }),
+            Fault::Operator(OperatorFault::SetClock {
+                node: node_id(node),
+                off_ms,
+            }),
         );
     for node in 0..3 {
         scenario = scenario.fault_at(
             3_012,
             Fault::Crash {
-                node,
+                node: node_id(node),
                 down_ms: 40_000,
             },
         );

@@ -11,7 +11,7 @@ use seedlog_sim::{plan::Fault, report::Report};
 /// All checkers pass under any broker and network faults within the fault budget.
 /// The coverage assertions need the 20 seeds of `.ci/long slow-tests`.
 #[test]
-fn cluster_swarm_holds_every_promise() {
+fn cluster_swarm_holds_every_guarantee() {
     let seeds = seeds::seeds(3);
     let mut sweep = Sweep::default();
     for seed in &seeds {

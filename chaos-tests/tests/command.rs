@@ -126,7 +126,7 @@ fn failure_is_one_screen_and_its_explanation_follows_the_record() {
         steps.map(|it| it.expect(&explained)).is_sorted(),
         "{explained}"
     );
-    for internal in ["place ", "node 0", "NodeId", "Some(", "{"] {
+    for internal in ["partition_ref", "node 0", "NodeId", "Some(", "{"] {
         assert!(
             !report.contains(internal) && !explained.contains(internal),
             "{explained}"

@@ -1,12 +1,15 @@
 //! Kills and power losses before, during and after each storage operation.
 
 use seedlog_chaos_tests::seeds::{check, effective, events, seeds};
-use seedlog_core::planted::{Planted, PlantedSet};
+use seedlog_core::{
+    ids::NodeId,
+    planted::{Planted, PlantedSet},
+};
 use seedlog_sim::{
     broker::today,
     disk::Survival,
     history::Acks,
-    plan::{Audit, Decisive, Fault, Glob, Moment, OpKind, Trigger},
+    plan::{Audit, Decisive, Fault, Glob, Moment, OpKind, Trigger, node_id},
     scenario::{FlushPolicy, Producers, Scenario},
 };
 
@@ -22,7 +25,7 @@ fn scenario(name: &str) -> Scenario {
 
 fn at(nth: u64, moment: Moment) -> Trigger {
     Trigger::Storage {
-        node: 0,
+        node: NodeId(1),
         kind: OpKind::Any,
         file: Glob::new("*orders-0*"),
         nth,
@@ -42,7 +45,7 @@ fn power_loss_at_every_storage_operation_of_a_roll_is_survived() {
             .fault(
                 at(nth, moment),
                 Fault::PowerLoss {
-                    node: 0,
+                    node: NodeId(1),
                     down_ms,
                     survival,
                 },
@@ -60,7 +63,7 @@ fn power_loss_at_every_storage_operation_of_a_roll_is_survived() {
 #[test]
 fn kill_at_every_storage_operation_of_a_roll_is_survived() {
     let kill = Fault::Crash {
-        node: 0,
+        node: NodeId(1),
         down_ms: 1,
     };
     for (nth, moment) in (1..50).flat_map(|nth| MOMENTS.map(|moment| (nth, moment))) {
@@ -80,16 +83,16 @@ fn kill_at_every_storage_operation_of_a_roll_is_survived() {
 #[test]
 fn death_at_every_storage_operation_of_a_first_start_is_survived() {
     let kill = Fault::Crash {
-        node: 0,
+        node: NodeId(1),
         down_ms: 1,
     };
     let losses = [Survival::Nothing, Survival::Scattered].map(|survival| Fault::PowerLoss {
-        node: 0,
+        node: NodeId(1),
         down_ms: 1,
         survival,
     });
     let any = |nth, moment| Trigger::Storage {
-        node: 0,
+        node: NodeId(1),
         kind: OpKind::Any,
         file: Glob::new("*"),
         nth,
@@ -121,18 +124,18 @@ fn death_at_every_storage_operation_of_a_first_start_is_survived() {
 #[test]
 fn crash_at_every_flushed_offset_file_operation_is_survived() {
     let kill = Fault::Crash {
-        node: 0,
+        node: NodeId(1),
         down_ms: 1,
     };
     let losses = [Survival::Nothing, Survival::Scattered].map(|survival| Fault::PowerLoss {
-        node: 0,
+        node: NodeId(1),
         down_ms: 1,
         survival,
     });
     for death in losses.into_iter().chain([kill]) {
         for (nth, moment) in (1..24).flat_map(|nth| MOMENTS.map(|moment| (nth, moment))) {
             let when = Trigger::Storage {
-                node: 0,
+                node: NodeId(1),
                 kind: OpKind::Any,
                 file: Glob::new("synced-marks"),
                 nth,
@@ -155,7 +158,10 @@ fn crash_at_every_flushed_offset_file_operation_is_survived() {
 /// A clean shutdown may start between any two operations while a log opens, rolls or appends. It completes and loses nothing.
 #[test]
 fn clean_stop_at_every_storage_operation_is_orderly() {
-    let stop = |down_ms| Fault::CleanStop { node: 0, down_ms };
+    let stop = |down_ms| Fault::CleanStop {
+        node: NodeId(1),
+        down_ms,
+    };
     let mut stops = 0;
     for nth in 1..80 {
         let scenario = scenario("clean_stop_at_every_storage_operation_is_orderly")
@@ -176,17 +182,17 @@ fn clean_stop_at_every_storage_operation_is_orderly() {
 #[test]
 fn shutdown_during_recovery_leaves_unclosed_logs_unclean() {
     let ready = Trigger::Event {
-        node: 0,
+        node: NodeId(1),
         event: Decisive::Ready,
         nth: 1,
         after_ms: 0,
     };
     let crash = Fault::Crash {
-        node: 0,
+        node: NodeId(1),
         down_ms: 5,
     };
     let stop = Fault::CleanStop {
-        node: 0,
+        node: NodeId(1),
         down_ms: 5,
     };
     let name = "shutdown_during_recovery_leaves_unclosed_logs_unclean";
@@ -205,13 +211,13 @@ fn shutdown_during_recovery_leaves_unclosed_logs_unclean() {
 #[test]
 fn power_loss_at_every_storage_operation_of_a_recovery_is_survived() {
     let loss = |down_ms| Fault::PowerLoss {
-        node: 0,
+        node: NodeId(1),
         down_ms,
         survival: Survival::Mixed,
     };
     for nth in 1..40 {
         let storage = Trigger::Storage {
-            node: 0,
+            node: NodeId(1),
             kind: OpKind::Any,
             file: Glob::any(),
             nth: 400 + nth,
@@ -229,14 +235,14 @@ fn power_loss_at_every_storage_operation_of_a_recovery_is_survived() {
 #[test]
 fn only_the_torn_tail_is_truncated() {
     let torn = |nth, permille| Trigger::Storage {
-        node: 0,
+        node: NodeId(1),
         kind: OpKind::Write,
         file: Glob::new("*orders-0*.log"),
         nth,
         moment: Moment::Within(permille),
     };
     let kill = Fault::Crash {
-        node: 0,
+        node: NodeId(1),
         down_ms: 5,
     };
     let scenario = scenario("only_the_torn_tail_is_truncated")
@@ -252,11 +258,11 @@ fn only_the_torn_tail_is_truncated() {
 #[test]
 fn restart_storm_ends_in_service() {
     let kill = Fault::Crash {
-        node: 0,
+        node: NodeId(1),
         down_ms: 1,
     };
     let opened = |nth| Trigger::Event {
-        node: 0,
+        node: NodeId(1),
         event: Decisive::LogOpened,
         nth,
         after_ms: 0,
@@ -281,14 +287,14 @@ fn stale_clean_marker_is_not_trusted() {
         .fault_at(
             1_000,
             Fault::CleanStop {
-                node: 0,
+                node: NodeId(1),
                 down_ms: 10,
             },
         )
         .fault_at(
             2_500,
             Fault::PowerLoss {
-                node: 0,
+                node: NodeId(1),
                 down_ms: 10,
                 survival: Survival::Scattered,
             },
@@ -302,7 +308,7 @@ fn stale_clean_marker_is_not_trusted() {
 fn compacting(name: &str, brokers: usize) -> Scenario {
     let audit = Fault::Audit {
         audit: Audit::CoordinatorCompaction,
-        place: 0,
+        partition_ref: 0,
     };
     Scenario::new("crash_points", name)
         .brokers(brokers)
@@ -318,14 +324,14 @@ fn compacting(name: &str, brokers: usize) -> Scenario {
 fn power_loss_at_every_rename_of_a_compaction_swap_changes_no_key() {
     for nth in 1..=12 {
         let when = Trigger::Storage {
-            node: 0,
+            node: NodeId(1),
             kind: OpKind::Rename,
             file: Glob::new("audit-*/0*"),
             nth,
             moment: Moment::After,
         };
         let fault = Fault::PowerLoss {
-            node: 0,
+            node: NodeId(1),
             down_ms: 1,
             survival: Survival::Scattered,
         };
@@ -349,13 +355,13 @@ fn replicas_that_miss_compaction_passes_catch_up_with_the_same_keys() {
     .property("broker.heartbeat.interval.ms", "300")
     .property("producer.id.expiration.ms", "1000")
     .property("producer.id.expiration.check.interval.ms", "1000")
-    .property_of(1, "log.cleaner.io.buffer.load.factor", "0.000001")
+    .property_of(NodeId(2), "log.cleaner.io.buffer.load.factor", "0.000001")
     .lasting_ms(45_000);
     for (node, at_ms) in [(0, 3_000), (1, 17_000), (2, 31_000)] {
         scenario = scenario.fault_at(
             at_ms,
             Fault::PowerLoss {
-                node,
+                node: node_id(node),
                 down_ms: 9_000,
                 survival: Survival::Scattered,
             },

@@ -1,8 +1,9 @@
 //! Scenarios with disks that fill up, fail, stall or corrupt data.
 
 use seedlog_chaos_tests::seeds::{allowed, check, effective, events};
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
-    disk::{Damage, Survival},
+    disk::{Corruption, Survival},
     history::Acks,
     plan::{Fault, Glob, PlannedDiskFault},
     scenario::{FlushPolicy, Producers, Scenario},
@@ -19,21 +20,24 @@ fn scenario(name: &str) -> Scenario {
 }
 
 fn disk(fault: PlannedDiskFault) -> Fault {
-    Fault::Disk { node: 0, fault }
+    Fault::Disk {
+        node: NodeId(1),
+        fault,
+    }
 }
 
 fn power_loss() -> Fault {
     Fault::PowerLoss {
-        node: 0,
+        node: NodeId(1),
         down_ms: 10,
         survival: Survival::Nothing,
     }
 }
 
-fn damage(damage: Damage, file: &str, clean: bool) -> Fault {
-    Fault::Damage {
-        node: 0,
-        damage,
+fn corruption(corruption: Corruption, file: &str, clean: bool) -> Fault {
+    Fault::CorruptOffline {
+        node: NodeId(1),
+        corruption,
         file: Glob::new(file),
         down_ms: 10,
         clean,
@@ -74,7 +78,7 @@ fn stop_on_a_full_disk_ends() {
         .fault_at(
             1_500,
             Fault::CleanStop {
-                node: 0,
+                node: NodeId(1),
                 down_ms: 10,
             },
         );
@@ -137,10 +141,15 @@ fn slow_disk_only_delays() {
 /// record is lost.
 #[test]
 fn corrupt_index_is_rebuilt() {
-    let kinds = [Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove];
+    let kinds = [
+        Corruption::FlipBit,
+        Corruption::Truncate,
+        Corruption::Zero,
+        Corruption::Remove,
+    ];
     let scenario = (0..8u64).fold(scenario("corrupt_index_is_rebuilt"), |scenario, n| {
         let file = if n % 2 == 0 { "*.index" } else { "*.timeindex" };
-        let fault = damage(kinds[n as usize / 2], file, n % 3 == 0);
+        let fault = corruption(kinds[n as usize / 2], file, n % 3 == 0);
         scenario.fault_at(800 + 800 * n, fault)
     });
     let reports = check(8, &scenario);
@@ -158,8 +167,11 @@ fn corrupt_log_is_reported_and_not_truncated() {
         .producers(Producers::new(2, Acks::All))
         .readers(1)
         .lasting_ms(6_000)
-        .fault_at(3_000, damage(Damage::FlipBit, "orders*.log", false))
-        .fault_at(4_000, damage(Damage::Remove, "orders*.index", false))
+        .fault_at(3_000, corruption(Corruption::FlipBit, "orders*.log", false))
+        .fault_at(
+            4_000,
+            corruption(Corruption::Remove, "orders*.index", false),
+        )
         .beyond_budget();
     let reports = check(8, &scenario);
     assert!(events(&reports, "partition-offline") > 0);
@@ -169,7 +181,7 @@ fn corrupt_log_is_reported_and_not_truncated() {
 /// although recovery points are checkpointed only once a minute.
 #[test]
 fn corruption_of_just_acknowledged_records_is_reported() {
-    let kinds = [Damage::FlipBit, Damage::Cut, Damage::Zero];
+    let kinds = [Corruption::FlipBit, Corruption::Truncate, Corruption::Zero];
     let mut offline = 0;
     for kind in kinds {
         let scenario = Scenario::new(
@@ -180,7 +192,7 @@ fn corruption_of_just_acknowledged_records_is_reported() {
         .producers(Producers::new(2, Acks::All))
         .readers(1)
         .lasting_ms(3_000)
-        .fault_at(2_000, damage(kind, "orders*.log", false))
+        .fault_at(2_000, corruption(kind, "orders*.log", false))
         .beyond_budget();
         let reports = check(4, &scenario);
         offline += events(&reports, "partition-offline");
@@ -192,15 +204,15 @@ fn corruption_of_just_acknowledged_records_is_reported() {
 /// may be truncated, but only if it is corrupt.
 #[test]
 fn corruption_below_the_flushed_offset_is_reported_after_power_loss() {
-    let bad = |kind| Fault::Damage {
-        node: 0,
-        damage: kind,
+    let bad = |kind| Fault::CorruptOffline {
+        node: NodeId(1),
+        corruption: kind,
         file: Glob::new("orders*.log"),
         down_ms: 1,
         clean: false,
     };
     let mut offline = 0;
-    for kind in [Damage::FlipBit, Damage::Cut, Damage::Zero] {
+    for kind in [Corruption::FlipBit, Corruption::Truncate, Corruption::Zero] {
         let scenario = Scenario::new(
             "disk",
             "corruption_below_the_flushed_offset_is_reported_after_power_loss",
@@ -228,8 +240,8 @@ fn corrupt_time_index_does_not_expire_a_segment() {
     for at in [2_000, 2_500, 3_000, 3_500] {
         scenario = scenario.fault_at(
             at,
-            damage(
-                Damage::Zero,
+            corruption(
+                Corruption::Zero,
                 "orders-*/00000000000000000000.timeindex",
                 true,
             ),

@@ -1,13 +1,14 @@
 //! Fast failover and replica repair, with the default timeouts.
 
 use seedlog_chaos_tests::seeds::{activity, check, effective, events, seeds};
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
     broker::today,
     cluster::Cluster,
-    disk::{Damage, Survival},
+    disk::{Corruption, Survival},
     history::Acks,
-    network::{Cut, Ends},
-    plan::{Aim, Audit, Fault, Glob, LinkFault, Order, PlannedDiskFault, Trigger},
+    network::{Ends, NetworkPath},
+    plan::{Aim, Audit, Fault, Glob, LinkFault, Order, PlannedDiskFault, Trigger, node_id},
     random::Streams,
     run::Watch,
     scenario::{FlushPolicy, Producers, Scenario},
@@ -59,16 +60,16 @@ fn loaded(brokers: usize, seed: u64) -> Cluster {
 
 /// Whether every partition commits more than the one record that may be in flight, and its retry.
 fn commits_within(cluster: &mut Cluster, millis: u64) -> bool {
-    let model = cluster.jury().ghost();
+    let model = cluster.jury().model();
     let before: Vec<_> = model
-        .places()
+        .partition_table()
         .all()
-        .map(|place| (place, model.committed_end(place)))
+        .map(|partition_ref| (partition_ref, model.committed_end(partition_ref)))
         .collect();
     let done = cluster.run(cluster.now().plus_millis(millis), |cluster| {
-        before
-            .iter()
-            .all(|(place, end)| cluster.jury().ghost().committed_end(*place) > end + 2)
+        before.iter().all(|(partition_ref, end)| {
+            cluster.jury().model().committed_end(*partition_ref) > end + 2
+        })
     });
     let failed = &cluster.jury().findings().failed;
     assert!(failed.is_empty(), "{failed:?}");
@@ -83,7 +84,7 @@ fn writes_resume_within_a_second_of_a_crash() {
             for node in 0..brokers {
                 let mut cluster = loaded(brokers, seed);
                 cluster.strike(Fault::Crash {
-                    node,
+                    node: node_id(node),
                     down_ms: 60_000,
                 });
                 assert!(
@@ -108,7 +109,10 @@ fn restarted_broker_does_not_wait_for_its_old_session() {
         ] {
             let mut cluster = loaded(3, seed);
             for node in nodes.clone() {
-                cluster.strike(Fault::Crash { node, down_ms });
+                cluster.strike(Fault::Crash {
+                    node: node_id(node),
+                    down_ms,
+                });
             }
             assert!(
                 cluster.run(cluster.now().plus_millis(limit_ms), Cluster::all_ready),
@@ -122,11 +126,11 @@ fn restarted_broker_does_not_wait_for_its_old_session() {
 #[test]
 fn silence_waits_for_the_session_timeout() {
     let pause = Fault::Pause {
-        node: 0,
+        node: NodeId(1),
         for_ms: 60_000,
     };
     let power_loss = Fault::PowerLoss {
-        node: 0,
+        node: NodeId(1),
         down_ms: 60_000,
         survival: Survival::Nothing,
     };
@@ -156,14 +160,14 @@ fn elections(seed: u64, faults: impl Fn(usize) -> Vec<Fault>) -> (u64, u64) {
 
 const fn reset(node: usize) -> Fault {
     Fault::Link {
-        node,
+        node: node_id(node),
         fault: LinkFault::Reset,
     }
 }
 
 const fn refuse(node: usize, for_ms: u64) -> Fault {
     Fault::Link {
-        node,
+        node: node_id(node),
         fault: LinkFault::Refuse { for_ms },
     }
 }
@@ -171,12 +175,18 @@ const fn refuse(node: usize, for_ms: u64) -> Fault {
 #[test]
 fn resets_refusals_and_one_way_links_alone_cause_no_election() {
     let one_way = |round: usize| {
-        let cut = Cut {
-            from: Ends::Node(round % 3),
+        let blocked = NetworkPath {
+            from: Ends::Node(node_id(round % 3)),
             to: Ends::Nodes,
             listener: None,
         };
-        vec![Fault::Cut { cut, for_ms: 150 }, reset(round % 3)]
+        vec![
+            Fault::NetworkPartition {
+                blocked,
+                for_ms: 150,
+            },
+            reset(round % 3),
+        ]
     };
     for seed in seeds(1) {
         assert_eq!(elections(seed, |round| vec![reset(round % 3)]), (0, 0));
@@ -224,10 +234,10 @@ fn node_that_only_refuses_inbound_connections_is_deposed_once() {
     }
 }
 
-fn damage(node: usize, damage: Damage, clean: bool) -> Fault {
-    Fault::Damage {
-        node,
-        damage,
+fn corruption(node: usize, corruption: Corruption, clean: bool) -> Fault {
+    Fault::CorruptOffline {
+        node: node_id(node),
+        corruption,
         file: Glob::new("orders-0/*.log"),
         down_ms: 100,
         clean,
@@ -239,9 +249,9 @@ fn damage(node: usize, damage: Damage, clean: bool) -> Fault {
 fn replicas_that_are_lost_in_turn_are_fetched_again() {
     let scenario = scenario("replicas_that_are_lost_in_turn_are_fetched_again", 3)
         .beyond_budget()
-        .fault_at(2_000, damage(0, Damage::RemoveDirectory, false))
-        .fault_at(5_000, damage(1, Damage::RemoveDirectory, true))
-        .fault_at(13_000, damage(2, Damage::RemoveDirectory, false));
+        .fault_at(2_000, corruption(0, Corruption::RemoveDirectory, false))
+        .fault_at(5_000, corruption(1, Corruption::RemoveDirectory, true))
+        .fault_at(13_000, corruption(2, Corruption::RemoveDirectory, false));
     let reports = check(1, &scenario);
     assert_eq!(
         events(&reports, "replica-repaired"),
@@ -260,20 +270,20 @@ fn replicas_that_are_lost_in_turn_are_fetched_again() {
 #[test]
 fn leader_that_reads_corruption_hands_over_and_is_repaired() {
     let file = Glob::new("orders-0/00000000000000000000.log");
-    let fault = Fault::Damage {
-        node: 0,
-        damage: Damage::Zero,
+    let fault = Fault::CorruptOffline {
+        node: NodeId(1),
+        corruption: Corruption::Zero,
         file,
         down_ms: 100,
         clean: true,
     };
     let scenario = scenario("leader_that_reads_corruption_hands_over_and_is_repaired", 3)
         .config("segment.ms", "500")
-        .fault_at(4_000, aimed(Aim::Leader { place: 0 }, fault))
+        .fault_at(4_000, aimed(Aim::Leader { partition_ref: 0 }, fault))
         .fault_at(
             12_000,
             Fault::Ordered {
-                order: Order::ElectPreferred { place: 0 },
+                order: Order::ElectPreferred { partition_ref: 0 },
             },
         );
     let reports = check(1, &scenario);
@@ -288,11 +298,11 @@ fn last_replica_is_neither_discarded_nor_elected() {
         .producers(Producers::new(1, Acks::All))
         .lasting_ms(5_000)
         .beyond_budget()
-        .fault_at(2_000, damage(0, Damage::RemoveDirectory, true))
+        .fault_at(2_000, corruption(0, Corruption::RemoveDirectory, true))
         .fault_at(
             4_000,
             Fault::Crash {
-                node: 0,
+                node: NodeId(1),
                 down_ms: 10,
             },
         );
@@ -330,7 +340,13 @@ fn only_replica_serves_no_stale_high_watermark_before_it_leads() {
 
 fn outage(scenario: Scenario, at: u64) -> Scenario {
     (0..3).fold(scenario, |scenario, node| {
-        scenario.fault_at(at, Fault::Crash { node, down_ms: 100 })
+        scenario.fault_at(
+            at,
+            Fault::Crash {
+                node: node_id(node),
+                down_ms: 100,
+            },
+        )
     })
 }
 
@@ -342,7 +358,12 @@ fn two_nodes_serve_everything_after_an_outage() {
             .lasting_ms(5_000);
         let reports = check(
             1,
-            &outage(scenario, 3_000).fault_at(3_000, Fault::NeverReturn { node }),
+            &outage(scenario, 3_000).fault_at(
+                3_000,
+                Fault::NeverReturn {
+                    node: node_id(node),
+                },
+            ),
         );
         assert_eq!(effective(&reports, "never-returns"), reports.len() as u64);
         let mut allowed = reports
@@ -354,7 +375,7 @@ fn two_nodes_serve_everything_after_an_outage() {
 
 #[test]
 fn one_disk_that_goes_back_in_an_outage_loses_nothing() {
-    let node = 2;
+    let node = NodeId(3);
     let restore = |directory| Fault::Restore {
         node,
         directory,
@@ -417,10 +438,10 @@ fn node_with_a_stalled_disk_hands_over_and_returns() {
     let with_observer = cluster
         .clone()
         .late_broker()
-        .fault_at(1, Fault::Join { node: 3 });
+        .fault_at(1, Fault::Join { node: NodeId(4) });
     for scenario in [
-        cluster.fault_at(2_000, aimed(Aim::Controller, stall(0))),
-        with_observer.fault_at(6_000, stall(3)),
+        cluster.fault_at(2_000, aimed(Aim::Controller, stall(NodeId(1)))),
+        with_observer.fault_at(6_000, stall(NodeId(4))),
     ] {
         let reports = check(1, &scenario);
         assert_eq!(events(&reports, "disk-stalled"), reports.len() as u64);
@@ -433,11 +454,17 @@ fn node_with_a_stalled_disk_hands_over_and_returns() {
 fn node_with_a_hung_disk_can_be_stopped() {
     let fault = PlannedDiskFault::Hang { syncs_only: true };
     let stop = Fault::CleanStop {
-        node: 1,
+        node: NodeId(2),
         down_ms: 100,
     };
     let scenario = scenario("node_with_a_hung_disk_can_be_stopped", 3)
-        .fault_at(2_000, Fault::Disk { node: 1, fault })
+        .fault_at(
+            2_000,
+            Fault::Disk {
+                node: NodeId(2),
+                fault,
+            },
+        )
         .fault_at(3_000, stop)
         .lasting_ms(70_000);
     for report in check(1, &scenario) {
@@ -455,7 +482,7 @@ fn offsets_and_epochs_near_their_limits_survive_a_forced_quorum() {
     )
     .lasting_ms(3_000)
     .fault_at(0, Fault::StartHigh { offset })
-    .fault(Trigger::End, Fault::ForceQuorum { node: 1 });
+    .fault(Trigger::End, Fault::ForceQuorum { node: NodeId(2) });
     let watch = Watch {
         shown_lines: usize::MAX,
         ..Watch::timeline()
@@ -477,13 +504,28 @@ fn offsets_and_epochs_near_their_limits_survive_a_forced_quorum() {
 #[test]
 fn second_fault_hits_the_sender_of_a_report() {
     let crash = Fault::Crash {
-        node: 0,
+        node: NodeId(1),
         down_ms: 100,
     };
-    let both = Fault::Together(vec![Fault::Pause { node: 0, for_ms: 1 }, crash.clone()]);
+    let both = Fault::Together(vec![
+        Fault::Pause {
+            node: NodeId(1),
+            for_ms: 1,
+        },
+        crash.clone(),
+    ]);
     let scenario = scenario("second_fault_hits_the_sender_of_a_report", 5)
         .lasting_ms(6_000)
-        .fault_at(1_000, aimed(Aim::Follower { place: 0, nth: 0 }, crash))
+        .fault_at(
+            1_000,
+            aimed(
+                Aim::Follower {
+                    partition_ref: 0,
+                    nth: 0,
+                },
+                crash,
+            ),
+        )
         .fault_at(
             1_000,
             Fault::AfterSending("FetchSnapshot AlterPartition".to_owned(), 0, both.into()),
@@ -494,7 +536,10 @@ fn second_fault_hits_the_sender_of_a_report() {
 /// Whatever levels a setting has had, the most specific one that is left applies, also on a broker that was down meanwhile.
 #[test]
 fn settings_change_at_every_level_across_a_failover() {
-    let audit = |audit| Fault::Audit { audit, place: 0 };
+    let audit = |audit| Fault::Audit {
+        audit,
+        partition_ref: 0,
+    };
     let scenario = scenario("settings_change_at_every_level_across_a_failover", 3)
         .fault_at(100, audit(Audit::MinIsr))
         .fault_at(500, audit(Audit::Settings))
@@ -503,7 +548,7 @@ fn settings_change_at_every_level_across_a_failover() {
             aimed(
                 Aim::Controller,
                 Fault::Crash {
-                    node: 0,
+                    node: NodeId(1),
                     down_ms: 3_000,
                 },
             ),

@@ -1,6 +1,7 @@
 //! Power loss under both flush policies.
 
 use seedlog_chaos_tests::seeds::{allowed, check, effective, events};
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
     disk::Survival,
     history::Acks,
@@ -10,9 +11,9 @@ use seedlog_sim::{
 
 const LOSS: &str = "unsynced record lost by power loss";
 
-fn scenario(name: &str, rule: FlushPolicy) -> Scenario {
+fn scenario(name: &str, flush_policy: FlushPolicy) -> Scenario {
     Scenario::new("power_loss", name)
-        .topic("orders", 2, rule)
+        .topic("orders", 2, flush_policy)
         .config("internal.segment.bytes", "4096")
         .producers(Producers::new(1, Acks::All))
         .producers(Producers::new(1, Acks::Leader))
@@ -22,7 +23,7 @@ fn scenario(name: &str, rule: FlushPolicy) -> Scenario {
 
 fn power_loss(survival: Survival) -> Fault {
     Fault::PowerLoss {
-        node: 0,
+        node: NodeId(1),
         down_ms: 100,
         survival,
     }
@@ -101,7 +102,7 @@ fn flush_intervals_bound_the_loss() {
 #[test]
 fn kill_loses_nothing_under_replicated() {
     let kill = Fault::Crash {
-        node: 0,
+        node: NodeId(1),
         down_ms: 50,
     };
     let scenario = scenario(
@@ -120,7 +121,7 @@ fn kill_loses_nothing_under_replicated() {
 #[test]
 fn kill_then_power_loss_keeps_what_recovery_served() {
     let after_recovery = Trigger::Event {
-        node: 0,
+        node: NodeId(1),
         event: Decisive::Ready,
         nth: 1,
         after_ms: 0,
@@ -132,7 +133,7 @@ fn kill_then_power_loss_keeps_what_recovery_served() {
     .fault_at(
         3_000,
         Fault::Crash {
-            node: 0,
+            node: NodeId(1),
             down_ms: 20,
         },
     )

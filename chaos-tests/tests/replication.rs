@@ -1,11 +1,12 @@
 //! Durability and failover scenarios with three brokers, three replicas and `min.insync.replicas=2`.
 
-use seedlog_chaos_tests::seeds::{allowed, check, effective, events, refused};
+use seedlog_chaos_tests::seeds::{allowed, check, effective, events, rejected};
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
     disk::Survival,
     history::Acks,
-    network::{Cut, Ends},
-    plan::{Aim, Decisive, Fault, LinkFault, Order, Trigger},
+    network::{Ends, NetworkPath},
+    plan::{Aim, Decisive, Fault, LinkFault, Order, Trigger, node_id},
     report::Report,
     scenario::{CONTROL_PLANE, DATA_PLANE, FlushPolicy, Producers, Scenario},
 };
@@ -16,36 +17,39 @@ const UNCLEAN: &str = "record lost by an unclean election";
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 
 /// Uses short timeouts, so that several failovers complete in half a minute.
-fn scenario(name: &str, rule: FlushPolicy) -> Scenario {
+fn scenario(name: &str, flush_policy: FlushPolicy) -> Scenario {
     Scenario::new("replication", name)
         .brokers(3)
         .property("broker.session.timeout.ms", "2000")
         .property("broker.heartbeat.interval.ms", "300")
         .property("replica.lag.time.max.ms", "5000")
-        .topic("orders", 2, rule)
+        .topic("orders", 2, flush_policy)
         .replication(3, 2)
         .producers(Producers::new(2, Acks::All))
         .readers(1)
         .lasting_ms(30_000)
 }
 
-fn leader(place: usize, fault: Fault) -> Fault {
+fn leader(partition_ref: usize, fault: Fault) -> Fault {
     Fault::Aimed {
-        at: Aim::Leader { place },
+        at: Aim::Leader { partition_ref },
         fault: Box::new(fault),
     }
 }
 
 /// Blocks the fetches of a follower of the first partition. It stays connected to the controller and clients.
 fn without_fetches(nth: usize, for_ms: u64) -> Fault {
-    let cut = Cut {
-        from: Ends::Node(0),
+    let blocked = NetworkPath {
+        from: Ends::Node(NodeId(1)),
         to: Ends::Nodes,
         listener: Some(DATA_PLANE),
     };
     Fault::Aimed {
-        at: Aim::Follower { place: 0, nth },
-        fault: Box::new(Fault::Cut { cut, for_ms }),
+        at: Aim::Follower {
+            partition_ref: 0,
+            nth,
+        },
+        fault: Box::new(Fault::NetworkPartition { blocked, for_ms }),
     }
 }
 
@@ -57,12 +61,15 @@ fn controller(fault: Fault) -> Fault {
 }
 
 fn crash(down_ms: u64) -> Fault {
-    Fault::Crash { node: 0, down_ms }
+    Fault::Crash {
+        node: NodeId(1),
+        down_ms,
+    }
 }
 
-const fn cut(from: Ends, to: Ends, for_ms: u64) -> Fault {
-    Fault::Cut {
-        cut: Cut {
+const fn blocked(from: Ends, to: Ends, for_ms: u64) -> Fault {
+    Fault::NetworkPartition {
+        blocked: NetworkPath {
             from,
             to,
             listener: None,
@@ -113,8 +120,8 @@ fn deposed_leader_loses_what_only_it_acknowledged() {
     let name = "deposed_leader_loses_what_only_it_acknowledged";
     let scenario = scenario(name, FlushPolicy::Durable)
         .producers(Producers::new(2, Acks::Leader))
-        .fault_at(8_000, cut(Ends::Node(0), Ends::Nodes, 8_000))
-        .fault_at(8_000, cut(Ends::Nodes, Ends::Node(0), 8_000));
+        .fault_at(8_000, blocked(Ends::Node(NodeId(1)), Ends::Nodes, 8_000))
+        .fault_at(8_000, blocked(Ends::Nodes, Ends::Node(NodeId(1)), 8_000));
     let reports = check(1, &scenario);
     assert!(leaders_changed(&reports) > 0);
     assert!(
@@ -127,8 +134,14 @@ fn deposed_leader_loses_what_only_it_acknowledged() {
 #[test]
 fn isolated_controller_is_replaced() {
     let isolated = |s: Scenario, at| {
-        s.fault_at(at, controller(cut(Ends::Node(0), Ends::All, 6_000)))
-            .fault_at(at, controller(cut(Ends::All, Ends::Node(0), 6_000)))
+        s.fault_at(
+            at,
+            controller(blocked(Ends::Node(NodeId(1)), Ends::All, 6_000)),
+        )
+        .fault_at(
+            at,
+            controller(blocked(Ends::All, Ends::Node(NodeId(1)), 6_000)),
+        )
     };
     let scenario = scenario("isolated_controller_is_replaced", FlushPolicy::Durable);
     let scenario = [5_000, 16_000].into_iter().fold(scenario, isolated);
@@ -139,8 +152,8 @@ fn isolated_controller_is_replaced() {
 /// Only the control plane is partitioned: the broker is fenced, and its leaderships move.
 #[test]
 fn partitioned_control_plane_moves_leaderships_and_loses_nothing() {
-    let control = |from, to| Fault::Cut {
-        cut: Cut {
+    let control = |from, to| Fault::NetworkPartition {
+        blocked: NetworkPath {
             from,
             to,
             listener: Some(CONTROL_PLANE),
@@ -150,8 +163,8 @@ fn partitioned_control_plane_moves_leaderships_and_loses_nothing() {
     let name = "partitioned_control_plane_moves_leaderships_and_loses_nothing";
     let scenario = (0..3).fold(scenario(name, FlushPolicy::Replicated), |s, node| {
         let at = 3_000 + 9_000 * node as u64;
-        s.fault_at(at, control(Ends::Node(node), Ends::Nodes))
-            .fault_at(at, control(Ends::Nodes, Ends::Node(node)))
+        s.fault_at(at, control(Ends::Node(node_id(node)), Ends::Nodes))
+            .fault_at(at, control(Ends::Nodes, Ends::Node(node_id(node))))
     });
     let reports = check(1, &scenario);
     assert!(effective(&reports, "control-cut") > 0);
@@ -167,11 +180,20 @@ fn flapping_and_one_way_links_only_delay() {
         ),
         |s, time| {
             let at = 3_000 + 700 * time;
-            s.fault_at(at, cut(Ends::Node(0), Ends::Node(1), 350))
-                .fault_at(at, cut(Ends::Node(1), Ends::Node(0), 350))
+            s.fault_at(
+                at,
+                blocked(Ends::Node(NodeId(1)), Ends::Node(NodeId(2)), 350),
+            )
+            .fault_at(
+                at,
+                blocked(Ends::Node(NodeId(2)), Ends::Node(NodeId(1)), 350),
+            )
         },
     );
-    let scenario = flapping.fault_at(19_000, cut(Ends::Node(2), Ends::Node(0), 5_000));
+    let scenario = flapping.fault_at(
+        19_000,
+        blocked(Ends::Node(NodeId(3)), Ends::Node(NodeId(1)), 5_000),
+    );
     check(1, &scenario);
 }
 
@@ -179,7 +201,7 @@ fn flapping_and_one_way_links_only_delay() {
 #[test]
 fn zombie_harms_nothing() {
     let pause = || Fault::Pause {
-        node: 0,
+        node: NodeId(1),
         for_ms: 6_000,
     };
     let scenario = scenario("zombie_harms_nothing", FlushPolicy::Replicated)
@@ -194,7 +216,7 @@ fn zombie_harms_nothing() {
 #[test]
 fn lagging_follower_leaves_and_comes_back() {
     let slow = Fault::Link {
-        node: 2,
+        node: NodeId(3),
         fault: LinkFault::Slow {
             by_ms: 3_000,
             for_ms: 15_000,
@@ -218,7 +240,13 @@ fn rolling_restart_loses_nothing() {
         |s, node| {
             let at = 3_000 + 8_000 * node as u64;
             let down_ms = 500;
-            s.fault_at(at, Fault::CleanStop { node, down_ms })
+            s.fault_at(
+                at,
+                Fault::CleanStop {
+                    node: node_id(node),
+                    down_ms,
+                },
+            )
         },
     );
     let reports = check(1, &scenario);
@@ -231,11 +259,11 @@ fn rolling_restart_loses_nothing() {
 fn leaders_in_a_row_without_a_write_lose_nothing() {
     let name = "leaders_in_a_row_without_a_write_lose_nothing";
     let away = || Fault::CleanStop {
-        node: 0,
+        node: NodeId(1),
         down_ms: 10,
     };
     let back = || Fault::Ordered {
-        order: Order::ElectPreferred { place: 0 },
+        order: Order::ElectPreferred { partition_ref: 0 },
     };
     let scenario = (0..3).fold(
         scenario(name, FlushPolicy::Durable).fault_at(5_000, Fault::Lull { for_ms: 15_000 }),
@@ -259,7 +287,7 @@ fn writes_are_rejected_below_min_isr_and_resume_above_it() {
         .fault_at(5_000, without_fetches(0, 8_000))
         .fault_at(5_000, without_fetches(1, 8_000));
     let reports = check(1, &scenario);
-    assert!(refused(&reports, NOT_ENOUGH_REPLICAS) > 0);
+    assert!(rejected(&reports, NOT_ENOUGH_REPLICAS) > 0);
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
@@ -285,7 +313,7 @@ fn eligible_replica_takes_over_from_the_last_isr_member() {
 fn unclean_election_on_request_loses_what_only_the_dead_had() {
     let name = "unclean_election_on_request_loses_what_only_the_dead_had";
     let anyone = Fault::Ordered {
-        order: Order::ElectUncleanly { place: 0 },
+        order: Order::ElectUncleanly { partition_ref: 0 },
     };
     let scenario = scenario(name, FlushPolicy::Durable)
         .replication(3, 1)
@@ -317,7 +345,7 @@ fn change_of_the_isr_survives_the_controller() {
         scenario(name, FlushPolicy::Replicated)
             .property("replica.lag.time.max.ms", "1000")
             .fault_at(5_000, without_fetches(0, 6_000)),
-        |s, node| s.fault(proposed(node), controller(crash(2_000))),
+        |s, node| s.fault(proposed(node_id(node)), controller(crash(2_000))),
     );
     let reports = check(1, &scenario);
     assert!(effective(&reports, "crash") > 0);
@@ -327,7 +355,7 @@ fn change_of_the_isr_survives_the_controller() {
 
 fn configure(name: &str, value: &str) -> Fault {
     let order = Order::Configure {
-        place: 0,
+        partition_ref: 0,
         name: name.to_owned(),
         value: value.to_owned(),
     };
@@ -347,7 +375,7 @@ fn lowered_min_isr_lets_the_last_replica_accept_writes() {
         .fault_at(13_000, configure("min.insync.replicas", "2"));
     let reports = check(1, &scenario);
     assert_eq!(effective(&reports, "config-change"), 2);
-    assert!(refused(&reports, NOT_ENOUGH_REPLICAS) > 0);
+    assert!(rejected(&reports, NOT_ENOUGH_REPLICAS) > 0);
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
@@ -356,7 +384,7 @@ fn lowered_min_isr_lets_the_last_replica_accept_writes() {
 fn switch_to_durable_holds_from_the_next_leader_on() {
     let name = "switch_to_durable_holds_from_the_next_leader_on";
     let restart = Fault::CleanStop {
-        node: 0,
+        node: NodeId(1),
         down_ms: 100,
     };
     let scenario = scenario(name, FlushPolicy::Replicated)
@@ -395,7 +423,7 @@ fn flush_messages_bounds_the_loss_on_every_replica() {
             leader(
                 0,
                 Fault::CleanStop {
-                    node: 0,
+                    node: NodeId(1),
                     down_ms: 100,
                 },
             ),
@@ -413,17 +441,23 @@ fn flush_messages_bounds_the_loss_on_every_replica() {
 #[test]
 fn topic_recreated_while_a_broker_is_away_mixes_nothing() {
     let name = "topic_recreated_while_a_broker_is_away_mixes_nothing";
-    let node = 1;
+    let node = NodeId(2);
     let down_ms = 7_000;
     let scenario = [6_000, 8_000, 19_000].into_iter().fold(
         scenario(name, FlushPolicy::Durable)
             .property("metadata.log.max.record.bytes.between.snapshots", "1000")
             .fault_at(5_000, Fault::Crash { node, down_ms })
-            .fault_at(18_000, cut(Ends::Node(2), Ends::Nodes, 5_000))
-            .fault_at(18_000, cut(Ends::Nodes, Ends::Node(2), 5_000)),
+            .fault_at(18_000, blocked(Ends::Node(NodeId(3)), Ends::Nodes, 5_000))
+            .fault_at(18_000, blocked(Ends::Nodes, Ends::Node(NodeId(3)), 5_000)),
         |s, at| {
-            let (place, pause_ms) = (0, 100);
-            s.fault_at(at, Fault::Recreate { place, pause_ms })
+            let (partition_ref, pause_ms) = (0, 100);
+            s.fault_at(
+                at,
+                Fault::Recreate {
+                    partition_ref,
+                    pause_ms,
+                },
+            )
         },
     );
     let reports = check(1, &scenario);
@@ -451,7 +485,7 @@ fn gave_up(reports: &[Report], node: usize, why: &str) -> bool {
 fn controller_with_an_empty_disk_rejoins() {
     let name = "controller_with_an_empty_disk_rejoins";
     let wipe = Fault::Wipe {
-        node: 0,
+        node: NodeId(1),
         down_ms: 500,
     };
     let reports = check(
@@ -473,7 +507,7 @@ fn new_broker_joins_a_running_cluster() {
     let scenario = scenario(name, FlushPolicy::Replicated)
         .property("seedlog.balance.auto.enable", "false")
         .late_broker()
-        .fault_at(5_000, Fault::Join { node: 3 });
+        .fault_at(5_000, Fault::Join { node: NodeId(4) });
     let reports = check(1, &scenario);
     assert_eq!(effective(&reports, "join"), 1);
     assert_eq!(leaders_changed(&reports), 0);
@@ -492,7 +526,12 @@ fn cluster_grows_from_3_to_30_brokers_and_ends_balanced() {
         .lasting_ms(14_000);
     for node in 3..30 {
         let at = if node < 10 { 2_000 } else { 8_000 };
-        scenario = scenario.late_broker().fault_at(at, Fault::Join { node });
+        scenario = scenario.late_broker().fault_at(
+            at,
+            Fault::Join {
+                node: node_id(node),
+            },
+        );
     }
     let reports = check(1, &scenario);
     assert_eq!(effective(&reports, "join"), 27 * reports.len() as u64);
@@ -509,13 +548,13 @@ fn cluster_grows_from_3_to_30_brokers_and_ends_balanced() {
 #[test]
 fn topic_created_after_a_broker_joined_loses_nothing() {
     let created = Fault::Recreate {
-        place: 0,
+        partition_ref: 0,
         pause_ms: 100,
     };
     let name = "topic_created_after_a_broker_joined_loses_nothing";
     let scenario = scenario(name, FlushPolicy::Durable)
         .late_broker()
-        .fault_at(3_000, Fault::Join { node: 3 })
+        .fault_at(3_000, Fault::Join { node: NodeId(4) })
         .fault_at(7_000, created)
         .fault_at(15_000, leader(0, crash(2_000)));
     let reports = check(1, &scenario);
@@ -529,9 +568,9 @@ fn topic_created_after_a_broker_joined_loses_nothing() {
 fn duplicate_node_id_is_rejected() {
     let name = "duplicate_node_id_is_rejected";
     let scenario = scenario(name, FlushPolicy::Replicated)
-        .double_of(1)
+        .double_of(NodeId(2))
         .lasting_ms(70_000)
-        .fault_at(5_000, Fault::Join { node: 3 });
+        .fault_at(5_000, Fault::Join { node: NodeId(4) });
     let reports = check(1, &scenario);
     assert!(gave_up(&reports, 3, "node.id"));
     assert_eq!(events(&reports, "UpdateRaftVoter"), 0);
@@ -550,8 +589,8 @@ fn cluster_gets_on_without_a_node_that_stays_dead() {
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
-fn all_lose_power(name: &str, rule: FlushPolicy) -> Vec<Report> {
-    let scenario = scenario(name, rule)
+fn all_lose_power(name: &str, flush_policy: FlushPolicy) -> Vec<Report> {
+    let scenario = scenario(name, flush_policy)
         .producers(Producers::new(1, Acks::Leader))
         .fault_at(6_000, lose_all(Survival::Nothing))
         .fault_at(16_000, lose_all(Survival::Scattered));
@@ -586,7 +625,7 @@ fn power_loss_of_one_loses_nothing_under_replicated() {
     };
     let name = "power_loss_of_one_loses_nothing_under_replicated";
     let scenario = (0..3).fold(scenario(name, FlushPolicy::Replicated), |s, node| {
-        s.fault_at(3_000 + 9_000 * node as u64, loss(node))
+        s.fault_at(3_000 + 9_000 * node as u64, loss(node_id(node)))
     });
     let reports = check(1, &scenario);
     assert_eq!(allowed(&reports, UNSYNCED), 0);
@@ -600,28 +639,28 @@ fn lost_majority_is_regained() {
         .fault_at(
             5_000,
             Fault::Crash {
-                node: 0,
+                node: NodeId(1),
                 down_ms: 6_000,
             },
         )
         .fault_at(
             6_000,
             Fault::Crash {
-                node: 1,
+                node: NodeId(2),
                 down_ms: 6_000,
             },
         )
         .fault_at(
             18_000,
             Fault::Crash {
-                node: 1,
+                node: NodeId(2),
                 down_ms: 6_000,
             },
         )
         .fault_at(
             19_000,
             Fault::Crash {
-                node: 2,
+                node: NodeId(3),
                 down_ms: 6_000,
             },
         );

@@ -12,7 +12,7 @@ use seedlog_sim::{broker::today, plan::Fault, report::Report};
 /// silently truncated. The non-idle runs must cover every common kind of fault, which takes 20 seeds.
 /// Every client activity takes the 80 of `.ci/long slow-tests`.
 #[test]
-fn swarm_holds_every_promise() {
+fn swarm_holds_every_guarantee() {
     let seeds = seeds::seeds(5);
     let mut sweep = Sweep::default();
     for seed in &seeds {

@@ -10,17 +10,17 @@ pub enum Order {
     /// A preferred leader election, which succeeds once that replica is in the ISR.
     ElectPreferred {
         /// The partition.
-        place: usize,
+        partition_ref: usize,
     },
     /// An unclean leader election for a leaderless partition.
     ElectUncleanly {
         /// The partition.
-        place: usize,
+        partition_ref: usize,
     },
     /// A config change of a partition's topic.
     Configure {
         /// The partition.
-        place: usize,
+        partition_ref: usize,
         /// The Kafka config name.
         name: String,
         /// Its new value.
@@ -41,11 +41,11 @@ impl Order {
 
     /// Returns the partition that it concerns.
     #[must_use]
-    pub const fn place(&self) -> usize {
+    pub const fn partition_ref(&self) -> usize {
         match self {
-            Self::ElectPreferred { place }
-            | Self::ElectUncleanly { place }
-            | Self::Configure { place, .. } => *place,
+            Self::ElectPreferred { partition_ref }
+            | Self::ElectUncleanly { partition_ref }
+            | Self::Configure { partition_ref, .. } => *partition_ref,
         }
     }
 }

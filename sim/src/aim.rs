@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{network::Ends, plan::Fault};
+use crate::{
+    network::Ends,
+    plan::{Fault, node_id},
+};
 
 /// A role that a node has at some moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,30 +15,23 @@ pub enum Aim {
     /// The leader of a partition.
     Leader {
         /// The partition's index in the scenario, modulo the partition count.
-        place: usize,
+        partition_ref: usize,
     },
     /// A follower of a partition.
     Follower {
         /// The partition, as above.
-        place: usize,
+        partition_ref: usize,
         /// The follower's index, in node order.
         nth: usize,
     },
-}
-
-impl Aim {
     /// The leader of `_schemas`, which need not be among the scenario's partitions.
-    pub const SCHEMA_REGISTRY: Self = Self::Leader {
-        place: u32::MAX as usize,
-    };
+    SchemaRegistry,
     /// The leader of one of a cluster link's mirrors.
-    pub const MIRROR: Self = Self::Leader {
-        place: u32::MAX as usize - 1,
-    };
+    Mirror,
 }
 
 impl Fault {
-    /// Retargets the fault at node `to` in a cluster of `nodes` nodes.
+    /// Retargets the fault at the node with the index `to`, in a cluster of `nodes` nodes.
     #[must_use]
     pub fn moved_to(mut self, (to, nodes): (usize, usize)) -> Self {
         match &mut self {
@@ -46,7 +42,7 @@ impl Fault {
             | Self::Starve { node, .. }
             | Self::CleanStop { node, .. }
             | Self::Wipe { node, .. }
-            | Self::Damage { node, .. }
+            | Self::CorruptOffline { node, .. }
             | Self::Corrupt { node, .. }
             | Self::Disk { node, .. }
             | Self::Clock { node, .. }
@@ -55,12 +51,12 @@ impl Fault {
             | Self::NeverReturn { node }
             | Self::ForceQuorum { node }
             | Self::FailRequests { node, .. }
-            | Self::Link { node, .. } => *node = to,
-            Self::Cut { cut, .. } | Self::Jam { path: cut, .. } => {
-                for ends in [&mut cut.from, &mut cut.to] {
+            | Self::Link { node, .. } => *node = node_id(to),
+            Self::NetworkPartition { blocked, .. } | Self::Jam { path: blocked, .. } => {
+                for ends in [&mut blocked.from, &mut blocked.to] {
                     match ends {
-                        Ends::Node(node) => *node = to,
-                        Ends::After(places) => *ends = Ends::Node((to + *places) % nodes),
+                        Ends::Node(node) => *node = node_id(to),
+                        Ends::After(steps) => *ends = Ends::Node(node_id((to + *steps) % nodes)),
                         Ends::Nodes | Ends::Clients | Ends::All => {}
                     }
                 }
@@ -70,7 +66,7 @@ impl Fault {
                     *fault = fault.clone().moved_to((to, nodes));
                 }
             }
-            Self::Operator(fault) => fault.move_to(to),
+            Self::Operator(fault) => fault.move_to(node_id(to)),
             other => assert!(other.node().is_none(), "{other:?} keeps its node"),
         }
         self

@@ -7,7 +7,7 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 
-use crate::{client::Client, group::MemberFault, history::Place};
+use crate::{client::Client, group::MemberFault, history::PartitionRef};
 
 /// A client that also records [`Observation`]s.
 pub(crate) trait Application: Client {
@@ -20,7 +20,7 @@ pub(crate) trait Application: Client {
     }
 }
 
-pub(crate) type Offsets = BTreeMap<Place, i64>;
+pub(crate) type Offsets = BTreeMap<PartitionRef, i64>;
 
 /// The offset that OffsetFetch returns where none is committed.
 pub(crate) const NO_OFFSET: i64 = -1;
@@ -43,7 +43,7 @@ pub(crate) enum Observation {
     /// A batch was rejected as out of order although its predecessor had been acknowledged at offset `previous`, and
     /// created at `since`.
     OutOfOrder {
-        place: Place,
+        partition_ref: PartitionRef,
         previous: Option<i64>,
         since: Instant,
     },
@@ -66,7 +66,7 @@ pub(crate) enum GroupObservation {
     /// The member now owns exactly these partitions.
     Owns {
         tenure: u32,
-        places: BTreeSet<Place>,
+        partition_refs: BTreeSet<PartitionRef>,
     },
     /// A request failed; this only explains a finding.
     Failed(ErrorCode),
@@ -77,7 +77,11 @@ pub(crate) enum GroupObservation {
     /// A classic heartbeat succeeded. That confirms nothing: as in Kafka, a loading coordinator accepts any.
     Heartbeat { tenure: u32 },
     /// The member processed the offsets `from..to`.
-    Consumed { place: Place, from: i64, to: i64 },
+    Consumed {
+        partition_ref: PartitionRef,
+        from: i64,
+        to: i64,
+    },
     /// These offsets may be committed from now on; `once` if by a single request that is sent now.
     Committing { offsets: Offsets, once: bool },
     /// A commit sent no earlier than `sent` was acknowledged.

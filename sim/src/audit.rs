@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{history::Place, time::SimTime};
+use crate::{history::PartitionRef, time::SimTime};
 
 /// How often an audit may try in the healed cluster.
 pub(crate) const FINAL_ATTEMPTS: u64 = 6;
@@ -44,7 +44,7 @@ pub enum Audit {
     CoordinatorCompaction,
     /// Moves the partition to two to four random brokers, then cancels, redirects or reverses that. Needs several replicas or one broker.
     Reassignment,
-    /// Decommissions the broker whose index is the audit's `place`.
+    /// Decommissions the broker whose index is the audit's `partition_ref`.
     Decommission,
     /// Rebalances all partitions, manually assigned ones included.
     Rebalance,
@@ -167,7 +167,7 @@ pub(crate) struct Mismatch {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Basis {
     Nothing,
-    Log(Place),
+    Log(PartitionRef),
 
     OffsetsTopic,
     /// Replicated topics that only the audit models.

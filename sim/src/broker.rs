@@ -211,7 +211,7 @@ impl Node for Today {
             probe.partitions.push(PartitionProbe {
                 partition: partition.name,
                 topic_id: partition.topic_id,
-                place: None,
+                partition_ref: None,
                 start: partition.start,
                 end: partition.end,
                 written: partition.written,

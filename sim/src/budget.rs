@@ -55,7 +55,7 @@ impl Budget {
                 | PlannedDiskFault::NoInodes { .. }
                 | PlannedDiskFault::Full { .. } => true,
             },
-            Fault::Damage { file, .. } | Fault::Corrupt { file, .. } => {
+            Fault::CorruptOffline { file, .. } | Fault::Corrupt { file, .. } => {
                 let rebuilt = REBUILT.iter().any(|name| file.matches(name))
                     && !NEEDED.iter().any(|name| file.matches(name));
                 rebuilt || lossy + 1 < self.min_isr
@@ -72,7 +72,7 @@ impl Budget {
             | Fault::Clock { .. }
             | Fault::Link { .. }
             | Fault::FailRequests { .. }
-            | Fault::Cut { .. }
+            | Fault::NetworkPartition { .. }
             | Fault::Jam { .. }
             | Fault::Ordered { .. }
             | Fault::Recreate { .. }
@@ -124,18 +124,20 @@ const NEEDED: &[&str] = &[
 
 #[cfg(test)]
 mod tests {
+    use seedlog_core::ids::NodeId;
+
     use super::*;
-    use crate::{disk::Damage, plan::Glob};
+    use crate::{disk::Corruption, plan::Glob};
 
     const WIPE: Fault = Fault::Wipe {
-        node: 0,
+        node: NodeId(1),
         down_ms: 1,
     };
 
-    fn damage(file: &str) -> Fault {
-        Fault::Damage {
-            node: 0,
-            damage: Damage::FlipBit,
+    fn corruption(file: &str) -> Fault {
+        Fault::CorruptOffline {
+            node: NodeId(1),
+            corruption: Corruption::FlipBit,
             file: Glob::new(file),
             down_ms: 1,
             clean: false,
@@ -145,15 +147,15 @@ mod tests {
     #[test]
     fn single_replica_allows_corruption_only_of_rebuildable_files() {
         let budget = Budget::single(true);
-        assert!(budget.allows(&damage("*.index"), 0));
-        assert!(!budget.allows(&damage("*.log"), 0));
-        assert!(!budget.allows(&damage("*"), 0));
+        assert!(budget.allows(&corruption("*.index"), 0));
+        assert!(!budget.allows(&corruption("*.log"), 0));
+        assert!(!budget.allows(&corruption("*"), 0));
         assert!(!budget.allows(&WIPE, 0));
         let beyond = Budget {
             beyond: true,
             ..budget
         };
-        assert!(beyond.allows(&damage("*"), 0));
+        assert!(beyond.allows(&corruption("*"), 0));
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub fn topic_of<'a>(disk: &'a Disk, partition: &TopicPartition) -> Option<&'a st
     lines.find_map(|line| line.strip_prefix("topic_id: "))
 }
 
-/// Returns a partition's flushed offset in `synced-marks`, by topic id.
+/// Returns a partition's flushed offset in `synced-offsets`, by topic id.
 #[must_use]
 pub fn of_topic(disk: &Disk, topic_id: &str, partition: i32) -> Option<i64> {
     let own = |line: &[u8]| {
@@ -91,17 +91,17 @@ mod tests {
     /// Encodes a file with this flushed offset and one for another partition.
     fn lines(topic_id: Uuid, flushed_offset: i64) -> Vec<u8> {
         let root = FilePath::root(LogDirId(0));
-        let mut marks = FlushedOffsets::new(Owner(2), &root);
+        let mut offsets = FlushedOffsets::new(Owner(2), &root);
         let mut storage = StorageQueue::default();
-        marks.advance(topic_id, 4, 70);
-        marks.advance(topic_id, 3, flushed_offset);
-        marks.write(&mut storage);
+        offsets.advance(topic_id, 4, 70);
+        offsets.advance(topic_id, 3, flushed_offset);
+        offsets.write(&mut storage);
         let open = Completion {
             id: storage.pop().unwrap().id,
             result: Ok(OpResult::Opened { len: 0 }),
         };
-        marks.on_completion(Instant::ORIGIN, open).unwrap();
-        marks.write(&mut storage);
+        offsets.on_completion(Instant::ORIGIN, open).unwrap();
+        offsets.write(&mut storage);
         let FileOp::Write { data, .. } = storage.pop().unwrap().op else {
             panic!("a write was expected");
         };
@@ -113,8 +113,8 @@ mod tests {
         let topic_id = Uuid::from_random([5; 16]);
         for (flushed, short_logs) in [(30, 1), (0, 0)] {
             let mut disk = Disk::new(1);
-            let marks = FilePath::root(LogDirId(0)).join("synced-marks");
-            put(&mut disk, &marks, &lines(topic_id, flushed));
+            let offsets = FilePath::root(LogDirId(0)).join("synced-marks");
+            put(&mut disk, &offsets, &lines(topic_id, flushed));
             let logs = [(partition(), topic_id.to_string())];
             assert_eq!(disk.short_logs(&logs).len(), short_logs);
         }
@@ -144,8 +144,8 @@ mod tests {
             &metadata,
             partition_metadata::encode(topic_id).as_bytes(),
         );
-        let marks = root.join("synced-marks");
-        put(&mut disk, &marks, &lines(topic_id, 30));
+        let offsets = root.join("synced-marks");
+        put(&mut disk, &offsets, &lines(topic_id, 30));
         assert_eq!(synced(&disk, &partition()), 30);
         for (segment, is_short) in [(29, true), (30, false)] {
             put(
@@ -156,13 +156,13 @@ mod tests {
             let logs = [(partition(), topic_id.to_string())];
             assert_eq!(disk.short_logs(&logs).len(), usize::from(is_short));
         }
-        put(&mut disk, &marks, &lines(topic_id, 9));
+        put(&mut disk, &offsets, &lines(topic_id, 9));
         assert_eq!(synced(&disk, &partition()), 12);
-        put(&mut disk, &marks, &lines(Uuid::from_random([6; 16]), 30));
+        put(&mut disk, &offsets, &lines(Uuid::from_random([6; 16]), 30));
         assert_eq!(synced(&disk, &partition()), 12);
         let mut corrupted = lines(topic_id, 30);
         corrupted[64 + 50] ^= 1;
-        put(&mut disk, &marks, &corrupted);
+        put(&mut disk, &offsets, &corrupted);
         assert_eq!(synced(&disk, &partition()), 12);
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use seedlog_core::ids::Uuid;
 
-pub use crate::partition_table::Places;
+pub use crate::partition_table::PartitionTable;
 use crate::{
     admin_operation::Order,
     batch::{SeenRecord, ValueId},
@@ -16,7 +16,7 @@ pub struct WriteId(pub u64);
 
 /// A partition's index in the scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place(pub usize);
+pub struct PartitionRef(pub usize);
 
 /// The producer's `acks` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,7 +87,7 @@ pub enum Note {
         /// The write's id.
         write: WriteId,
         /// The target partition.
-        place: Place,
+        partition_ref: PartitionRef,
         /// The `acks` setting.
         acks: Acks,
         /// The record values.
@@ -101,7 +101,7 @@ pub enum Note {
         write: WriteId,
     },
     /// One attempt got a response or was abandoned.
-    Answered {
+    Responded {
         /// The write's id.
         write: WriteId,
         /// The attempt's result.
@@ -123,12 +123,12 @@ pub enum Note {
         /// When the connection was made, on the clients' clock.
         connected: u64,
         /// When the request was sent, on the clients' clock.
-        asked: u64,
+        requested: u64,
     },
     /// A reader received a Fetch response.
     Polled {
         /// The partition read.
-        place: Place,
+        partition_ref: PartitionRef,
         /// The fetch offset.
         from: i64,
         /// The records from that offset on.
@@ -138,30 +138,30 @@ pub enum Note {
         /// The log start offset in the response, or -1.
         log_start: i64,
         /// When the request was sent, on the clients' clock.
-        asked: u64,
+        requested: u64,
     },
     /// A reader got OFFSET_OUT_OF_RANGE and resets to the log start offset.
     Reset {
         /// The partition read.
-        place: Place,
+        partition_ref: PartitionRef,
         /// Its position.
         at: i64,
     },
     /// A reader received a ListOffsets response.
     Bounds {
         /// The partition queried.
-        place: Place,
+        partition_ref: PartitionRef,
         /// The log start offset, if requested.
         start: Option<i64>,
         /// The high watermark, if requested.
         end: Option<i64>,
         /// When the request was sent, on the clients' clock.
-        asked: u64,
+        requested: u64,
     },
     /// A reader of the final read has read everything up to the high watermark.
     Drained {
         /// The partition read.
-        place: Place,
+        partition_ref: PartitionRef,
         /// First offset of the log.
         start: i64,
         /// The high watermark it stopped at.
@@ -170,33 +170,33 @@ pub enum Note {
     /// Reads of a partition fail with an error.
     Unreadable {
         /// The failing partition.
-        place: Place,
+        partition_ref: PartitionRef,
         /// The error code.
         code: i16,
     },
     /// An admin request was sent or retried.
     Ordered {
         /// The partition that it concerns.
-        place: Place,
+        partition_ref: PartitionRef,
         /// The admin operation.
         order: Order,
     },
     /// An admin client requested a topic's deletion.
-    DeletionAsked {
+    DeletionRequested {
         /// The topic.
         topic_id: Uuid,
     },
     /// An admin operation succeeded.
     Obeyed {
         /// The partition that it concerns.
-        place: Place,
+        partition_ref: PartitionRef,
         /// The admin operation.
         order: Order,
     },
     /// The controller rejected the last admin request, which had no effect.
     Declined {
         /// The partition that it concerns.
-        place: Place,
+        partition_ref: PartitionRef,
         /// The admin operation.
         order: Order,
         /// The error code.
@@ -214,17 +214,17 @@ pub enum Note {
 }
 
 impl Note {
-    pub(crate) const fn place_mut(&mut self) -> Option<&mut Place> {
+    pub(crate) const fn partition_state_mut(&mut self) -> Option<&mut PartitionRef> {
         match self {
-            Self::Invoked { place, .. }
-            | Self::Polled { place, .. }
-            | Self::Reset { place, .. }
-            | Self::Bounds { place, .. }
-            | Self::Drained { place, .. }
-            | Self::Unreadable { place, .. }
-            | Self::Ordered { place, .. }
-            | Self::Obeyed { place, .. }
-            | Self::Declined { place, .. } => Some(place),
+            Self::Invoked { partition_ref, .. }
+            | Self::Polled { partition_ref, .. }
+            | Self::Reset { partition_ref, .. }
+            | Self::Bounds { partition_ref, .. }
+            | Self::Drained { partition_ref, .. }
+            | Self::Unreadable { partition_ref, .. }
+            | Self::Ordered { partition_ref, .. }
+            | Self::Obeyed { partition_ref, .. }
+            | Self::Declined { partition_ref, .. } => Some(partition_ref),
             _ => None,
         }
     }
@@ -235,21 +235,21 @@ impl fmt::Display for Note {
         match self {
             Self::Invoked {
                 write,
-                place,
+                partition_ref,
                 acks,
                 values,
                 ..
             } => write!(
                 f,
-                "write {} of {}+{} to place {} acks={}",
+                "write {} of {}+{} to partition_ref {} acks={}",
                 write.0,
                 values.first,
                 values.count,
-                place.0,
+                partition_ref.0,
                 acks.wire()
             ),
             Self::Transmitted { write } => write!(f, "write {} sent", write.0),
-            Self::Answered { write, outcome } => match outcome {
+            Self::Responded { write, outcome } => match outcome {
                 Outcome::Ok(acked) => write!(f, "write {} acknowledged at {}", write.0, acked.base),
                 Outcome::Failed(code) => write!(f, "write {} refused with {code}", write.0),
                 Outcome::Unknown(code) => write!(f, "write {} unknown ({code})", write.0),
@@ -260,32 +260,58 @@ impl fmt::Display for Note {
             } => write!(f, "write {} settled, acknowledged: {acknowledged}", write.0),
             Self::Overdue { what, .. } => write!(f, "overdue: {what}"),
             Self::Polled {
-                place,
+                partition_ref,
                 from,
                 records,
                 high_watermark,
                 ..
             } => write!(
                 f,
-                "read {} records of place {} from {from}, high watermark {high_watermark}",
+                "read {} records of partition_ref {} from {from}, high watermark {high_watermark}",
                 records.len(),
-                place.0
+                partition_ref.0
             ),
-            Self::Reset { place, at } => {
-                write!(f, "reader of place {} at {at} begins anew", place.0)
+            Self::Reset { partition_ref, at } => {
+                write!(
+                    f,
+                    "reader of partition_ref {} at {at} begins anew",
+                    partition_ref.0
+                )
             }
             Self::Bounds {
-                place, start, end, ..
+                partition_ref,
+                start,
+                end,
+                ..
             } => {
-                write!(f, "place {} has start {start:?} end {end:?}", place.0)
+                write!(
+                    f,
+                    "partition_ref {} has start {start:?} end {end:?}",
+                    partition_ref.0
+                )
             }
-            Self::Drained { place, start, end } => {
-                write!(f, "place {} drained from {start} to {end}", place.0)
+            Self::Drained {
+                partition_ref,
+                start,
+                end,
+            } => {
+                write!(
+                    f,
+                    "partition_ref {} drained from {start} to {end}",
+                    partition_ref.0
+                )
             }
-            Self::Unreadable { place, code } => {
-                write!(f, "place {} answers readers with error {code}", place.0)
+            Self::Unreadable {
+                partition_ref,
+                code,
+            } => {
+                write!(
+                    f,
+                    "partition_ref {} answers readers with error {code}",
+                    partition_ref.0
+                )
             }
-            Self::DeletionAsked { topic_id } => write!(f, "topic {topic_id} is to be deleted"),
+            Self::DeletionRequested { topic_id } => write!(f, "topic {topic_id} is to be deleted"),
             Self::Ordered { order, .. } => write!(f, "orders {order:?}"),
             Self::Obeyed { order, .. } => write!(f, "is obeyed: {order:?}"),
             Self::Declined { order, code, .. } => write!(f, "is refused with {code}: {order:?}"),

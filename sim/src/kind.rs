@@ -26,7 +26,7 @@ pub enum Kind {
     /// Full disk.
     DiskFull,
     /// Corruption of files that a broker can rebuild at startup.
-    IndexDamage,
+    IndexCorruption,
     /// Clock jumps, drift, strobe, stall.
     Clock,
     /// Resets, refused and hanging connections, half-open ones, slow links.
@@ -42,7 +42,7 @@ impl Kind {
                 | Self::PowerLoss
                 | Self::Pause
                 | Self::CleanStop
-                | Self::IndexDamage
+                | Self::IndexCorruption
                 | Self::Clock
                 | Self::Link
         )
@@ -61,7 +61,7 @@ impl Kind {
         Self::ReadError,
         Self::DiskStall,
         Self::DiskFull,
-        Self::IndexDamage,
+        Self::IndexCorruption,
         Self::Clock,
         Self::Link,
     ];

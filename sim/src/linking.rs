@@ -208,7 +208,7 @@ pub(crate) enum LinkObservation {
     Stopped(Phase),
     /// A status that was asked for at this time is green, and shows this age of the group offsets.
     Green {
-        asked: SimTime,
+        requested: SimTime,
         age_ms: u64,
     },
     /// The pipeline's offset in this cluster, with the number of its commit.

@@ -10,7 +10,7 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 
-use crate::history::Place;
+use crate::history::PartitionRef;
 
 /// A simulated broker. Tests wrap the real one to watch it, or to give it a flaw.
 pub trait Node {
@@ -121,7 +121,7 @@ pub struct PartitionProbe {
     /// The topic id, or zero if it is not reported.
     pub topic_id: Uuid,
     /// Its index in the scenario, if it has one.
-    pub place: Option<Place>,
+    pub partition_ref: Option<PartitionRef>,
     /// The log start offset.
     pub start: Offset,
     /// The log end offset.

@@ -41,8 +41,8 @@ impl Streams {
         label.bytes(name.as_bytes());
         let mut key = [0; 32];
         let words = [self.seed, label.value(), number, KEY_VERSION];
-        for (place, word) in key.as_chunks_mut::<8>().0.iter_mut().zip(words) {
-            *place = word.to_le_bytes();
+        for (partition_ref, word) in key.as_chunks_mut::<8>().0.iter_mut().zip(words) {
+            *partition_ref = word.to_le_bytes();
         }
         Stream {
             generator: ChaCha8Rng::from_seed(key),

@@ -201,7 +201,7 @@ impl fmt::Display for Report {
             writeln!(
                 f,
                 "  guarantee: {}",
-                self.names.translate(&finding.promised)
+                self.names.translate(&finding.guarantee)
             )?;
             writeln!(f, "  observed:  {}", self.names.translate(&finding.seen))?;
         }

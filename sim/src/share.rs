@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::{batch::ValueId, history::Place, time::SimTime, workload::Target};
+use crate::{batch::ValueId, history::PartitionRef, time::SimTime, workload::Target};
 
 pub(crate) const GROUP: &str = "queue";
 pub(crate) const STATE_TOPIC: &str = "__share_group_state";
@@ -20,7 +20,7 @@ pub(crate) struct SharePlan {
     /// The partitions of plain clients, then those that transactions write.
     pub(crate) data: Vec<Target>,
     /// The transaction coordinator's partition.
-    pub(crate) transactions: Option<Place>,
+    pub(crate) transactions: Option<PartitionRef>,
     pub(crate) dead_letters: Option<Target>,
 }
 
@@ -34,14 +34,14 @@ pub(crate) enum AcknowledgeType {
 }
 
 /// A range of offsets in one partition, with its acknowledge type.
-pub(crate) type Acknowledgement = (Place, Range<i64>, AcknowledgeType);
+pub(crate) type Acknowledgement = (PartitionRef, Range<i64>, AcknowledgeType);
 
 /// A record of the dead-letter topic.
 #[derive(Clone, Debug)]
 pub(crate) struct DeadLetter {
     /// Its own offset.
     pub(crate) position: i64,
-    pub(crate) source: (Place, i64),
+    pub(crate) source: (PartitionRef, i64),
     pub(crate) value: Option<ValueId>,
     pub(crate) deliveries: i16,
 }
@@ -50,12 +50,12 @@ pub(crate) struct DeadLetter {
 #[derive(Clone, Debug)]
 pub(crate) enum ShareObservation {
     /// A ShareFetch for these partitions is sent.
-    Fetching(Vec<Place>, SimTime),
+    Fetching(Vec<PartitionRef>, SimTime),
     /// The response to the request sent at that time arrived.
-    Fetched(Vec<Place>, SimTime),
+    Fetched(Vec<PartitionRef>, SimTime),
     /// It acquired records, each with this delivery count.
     Delivered {
-        place: Place,
+        partition_ref: PartitionRef,
         offsets: Range<i64>,
         count: i16,
         sent: SimTime,
@@ -75,7 +75,7 @@ pub(crate) enum ShareObservation {
     /// The last member cannot finish yet.
     Waiting(String),
     /// The start offset that the group has stored for a partition.
-    StartOffset(Place, i64),
+    StartOffset(PartitionRef, i64),
     /// The whole dead-letter topic, once the group has no lag.
     DeadLetters(Vec<DeadLetter>),
     /// The group has no lag.

@@ -3,7 +3,7 @@
 use bytes::Buf as _;
 use seedlog_core::{
     broker::{Call, Effect},
-    ids::ConnectionId,
+    ids::{ConnectionId, NodeId},
     protocol::{ApiKey, decode_response, messages::ProduceRequestData},
     storage::Frame,
     time::{Instant, Now},
@@ -126,7 +126,7 @@ mod planted {
     use seedlog_core::planted::{Planted, PlantedSet};
 
     use super::*;
-    use crate::disk::Damage;
+    use crate::disk::Corruption;
 
     /// The drill finds this bug in the metadata log, before any partition exists.
     #[test]
@@ -149,9 +149,9 @@ mod planted {
 
     #[test]
     fn truncation_at_startup_is_found_by_the_recovery_oracle() {
-        let corruption = Fault::Damage {
-            node: 0,
-            damage: Damage::FlipBit,
+        let corruption = Fault::CorruptOffline {
+            node: NodeId(1),
+            corruption: Corruption::FlipBit,
             file: Glob::new("d-*.log"),
             down_ms: 10,
             clean: false,
@@ -192,7 +192,7 @@ fn crash_whose_operation_comes_after_the_faults_takes_no_completion_with_it() {
     let scenario = || scenario().lasting_ms(400);
     let run = |nth, moment| {
         let when = Trigger::Storage {
-            node: 0,
+            node: NodeId(1),
             kind: OpKind::Any,
             file: Glob::any(),
             nth,

@@ -7,7 +7,9 @@ use std::{collections::BTreeMap, ops::Range};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{batch::ValueId, history::Place, random::Stream, time::SimTime, workload::Target};
+use crate::{
+    batch::ValueId, history::PartitionRef, random::Stream, time::SimTime, workload::Target,
+};
 
 /// The client of a read-process-write loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,7 +121,7 @@ impl TransactionId {
 /// What a `read_committed` consumer got from a range of offsets.
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
-    pub(crate) place: Place,
+    pub(crate) partition_ref: PartitionRef,
     pub(crate) range: Range<i64>,
     pub(crate) records: BTreeMap<i64, ValueId>,
 }
@@ -140,7 +142,7 @@ pub(crate) enum TransactionObservation {
         input: Range<i64>,
         /// The offset's retention starts no earlier.
         offset_sent: SimTime,
-        writes: Vec<(Place, ValueId)>,
+        writes: Vec<(PartitionRef, ValueId)>,
     },
     /// The coordinator acknowledged the end of a transaction.
     Ended {
@@ -150,7 +152,7 @@ pub(crate) enum TransactionObservation {
     Read(Read),
     /// The offsets in one fetch response.
     Bounds {
-        place: Place,
+        partition_ref: PartitionRef,
         last_stable: i64,
         high_watermark: i64,
     },
@@ -167,9 +169,9 @@ pub(crate) enum TransactionObservation {
 /// The state after the faults, once no transaction is open.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FinalState {
-    pub(crate) records: BTreeMap<Place, BTreeMap<i64, ValueId>>,
+    pub(crate) records: BTreeMap<PartitionRef, BTreeMap<i64, ValueId>>,
     /// From each transaction's first batch to its marker.
-    pub(crate) spans: Vec<(Place, Range<i64>)>,
+    pub(crate) spans: Vec<(PartitionRef, Range<i64>)>,
     /// The committed offset of each loop.
     pub(crate) offsets: Vec<i64>,
 }

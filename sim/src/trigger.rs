@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::glob::Glob;
+use seedlog_core::ids::NodeId;
 
 /// The condition on which a fault fires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,7 +13,7 @@ pub enum Trigger {
     /// At the nth matching storage operation of a node since the start of the safety phase, counted from 1.
     Storage {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// The kind of operation.
         kind: OpKind,
         /// The files.
@@ -27,7 +28,7 @@ pub enum Trigger {
     /// After the nth decisive event of a node since the start of the safety phase, counted from 1.
     Event {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// The event to wait for.
         event: Decisive,
         /// The occurrence, counted from 1.
@@ -96,7 +97,7 @@ pub enum Decisive {
     /// A log opened.
     LogOpened,
     /// Recovery truncated a log's tail.
-    TailCut,
+    TailTruncated,
     /// A segment rolled.
     SegmentRolled,
     /// A high watermark moved.
@@ -106,7 +107,7 @@ pub enum Decisive {
     /// A leader epoch began.
     BecameLeader,
     /// A response was sent to a client.
-    Answered,
+    Responded,
     /// It follows a leader in a new epoch.
     BecameFollower,
     /// A follower is about to truncate a divergent log.

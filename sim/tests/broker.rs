@@ -1,5 +1,6 @@
 //! The broker of this tree in the simulator: a smoke test; scenarios live in `chaos-tests`.
 
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
     broker::today,
     disk::Survival,
@@ -26,7 +27,7 @@ fn healthy_broker_passes() {
 #[test]
 fn power_loss_is_survived() {
     let loss = Fault::PowerLoss {
-        node: 0,
+        node: NodeId(1),
         down_ms: 50,
         survival: Survival::Mixed,
     };

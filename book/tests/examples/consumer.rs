@@ -338,9 +338,9 @@ fn cooperative_members_copy_exactly_once_under_random_faults() {
         sim.heal();
         sim.until_consumed("copiers", "in").await?;
         let client = sim.client().with("isolation.level", "read_committed");
-        let mut copies = texts(&client, "out").await?;
-        copies.sort();
-        assert_eq!(copies, Vec::from_iter((0..60).map(|n| format!("{n:02}"))));
+        let mut replicas = texts(&client, "out").await?;
+        replicas.sort();
+        assert_eq!(replicas, Vec::from_iter((0..60).map(|n| format!("{n:02}"))));
         Ok(())
     });
 }

@@ -1,5 +1,6 @@
 //! Focused scenarios for ACLs and quotas.
 
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
     group::{Group, Protocol},
     history::Acks,
@@ -15,12 +16,12 @@ pub(super) fn single(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
             stream.within(1_000..=5_000),
             Fault::Audit {
                 audit: Audit::Access,
-                place: 0,
+                partition_ref: 0,
             },
         );
     }
     let crash = Fault::Crash {
-        node: 0,
+        node: NodeId(1),
         down_ms: stream.magnitude(1..=500),
     };
     scenario

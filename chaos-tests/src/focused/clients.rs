@@ -1,7 +1,8 @@
 //! Focused scenarios for idempotent producers, groups, transactions and compaction.
 
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
-    disk::{Damage, Survival},
+    disk::{Corruption, Survival},
     group::{Group, MemberFault, Protocol},
     history::Acks,
     plan::{Audit, Fault, Glob, PlannedDiskFault},
@@ -12,7 +13,7 @@ use seedlog_sim::{
 
 fn crash(stream: &mut Stream) -> Fault {
     Fault::Crash {
-        node: 0,
+        node: NodeId(1),
         down_ms: stream.magnitude(1..=500),
     }
 }
@@ -33,7 +34,13 @@ pub(super) fn failed_writes(mut scenario: Scenario, stream: &mut Stream) -> Scen
             no_space: true,
             short: stream.one_in(2),
         };
-        scenario = scenario.fault_at(stream.within(500..=6_000), Fault::Disk { node: 0, fault });
+        scenario = scenario.fault_at(
+            stream.within(500..=6_000),
+            Fault::Disk {
+                node: NodeId(1),
+                fault,
+            },
+        );
     }
     scenario
         .topic("t0", 1, FlushPolicy::Durable)
@@ -103,7 +110,7 @@ pub(super) fn compaction(scenario: Scenario, stream: &mut Stream) -> Scenario {
             1,
             Fault::Audit {
                 audit: Audit::CoordinatorCompaction,
-                place: 0,
+                partition_ref: 0,
             },
         )
         .fault_at(stream.within(1..=20_000), crash(stream))
@@ -124,7 +131,10 @@ pub(super) fn audits(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     ] {
         scenario = scenario.fault_at(
             stream.within(1_000..=3_000),
-            Fault::Audit { audit, place: 0 },
+            Fault::Audit {
+                audit,
+                partition_ref: 0,
+            },
         );
     }
     scenario
@@ -147,13 +157,14 @@ pub(super) fn corrupt_files(mut scenario: Scenario, stream: &mut Stream) -> Scen
     ];
     files.extend(stream.one_in(2).then_some("t0-*.log"));
     for (at, file) in (3_000..).step_by(1_200).zip(files) {
-        let damage = *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero]);
+        let corruption =
+            *stream.pick(&[Corruption::FlipBit, Corruption::Truncate, Corruption::Zero]);
         scenario = scenario
             .fault_at(
                 at,
-                Fault::Damage {
-                    node: 0,
-                    damage,
+                Fault::CorruptOffline {
+                    node: NodeId(1),
+                    corruption,
                     file: Glob::new(file),
                     down_ms: 10,
                     clean: true,
@@ -163,7 +174,7 @@ pub(super) fn corrupt_files(mut scenario: Scenario, stream: &mut Stream) -> Scen
                 at + 600,
                 Fault::Audit {
                     audit: Audit::Lookups,
-                    place: 0,
+                    partition_ref: 0,
                 },
             );
     }
@@ -182,7 +193,13 @@ pub(super) fn corrupt_files(mut scenario: Scenario, stream: &mut Stream) -> Scen
 /// The offsets topic and a client's topic are created on first use, while a broker restarts.
 pub(super) fn first_use(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     for audit in [Audit::Groups, Audit::Groups, Audit::Defaults] {
-        scenario = scenario.fault_at(stream.within(100..=120), Fault::Audit { audit, place: 0 });
+        scenario = scenario.fault_at(
+            stream.within(100..=120),
+            Fault::Audit {
+                audit,
+                partition_ref: 0,
+            },
+        );
     }
     scenario
         .topic("t0", 1, FlushPolicy::Durable)

@@ -5,7 +5,7 @@ use seedlog_sim::{
     group::{Group, MemberFault, Protocol},
     history::Acks,
     nemesis::{add_link, with_handovers, with_unclean_elections},
-    plan::{Aim, Audit, Fault, StoreFault, Trigger},
+    plan::{Aim, Audit, Fault, StoreFault, Trigger, node_id},
     random::Stream,
     scenario::{FlushPolicy, Producers, Scenario, SchemasTopic},
     transaction::Processor,
@@ -13,7 +13,7 @@ use seedlog_sim::{
 
 const LASTING_MS: u64 = 50_000;
 const LATE_REQUESTS: Fault = Fault::LateRequests { for_ms: LASTING_MS };
-const LEADER: Aim = Aim::Leader { place: 0 };
+const LEADER: Aim = Aim::Leader { partition_ref: 0 };
 
 fn cluster(scenario: Scenario, partitions: i32, stream: &mut Stream) -> Scenario {
     without_clients(scenario, partitions, stream).idempotent_producers(producer(Acks::All))
@@ -70,7 +70,10 @@ fn scatter(
 }
 
 const fn audit(audit: Audit) -> Fault {
-    Fault::Audit { audit, place: 0 }
+    Fault::Audit {
+        audit,
+        partition_ref: 0,
+    }
 }
 
 pub(super) fn replicas(scenario: Scenario, stream: &mut Stream) -> Scenario {
@@ -80,7 +83,14 @@ pub(super) fn replicas(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let scenario = scatter(scenario, 3, stream, |_| audit(Audit::DeleteRecords));
     with_handovers(
         scenario,
-        &[LEADER, LEADER, Aim::Follower { place: 0, nth: 0 }],
+        &[
+            LEADER,
+            LEADER,
+            Aim::Follower {
+                partition_ref: 0,
+                nth: 0,
+            },
+        ],
         stream,
     )
 }
@@ -109,7 +119,7 @@ pub(super) fn transactions(scenario: Scenario, stream: &mut Stream) -> Scenario 
     let roles = [
         scenario.transaction_coordinator(),
         Aim::Leader {
-            place: stream.index(8),
+            partition_ref: stream.index(8),
         },
     ];
     with_handovers(scenario, &roles, stream)
@@ -154,7 +164,7 @@ pub(super) fn share_groups(scenario: Scenario, stream: &mut Stream) -> Scenario 
     let roles = [
         scenario.share_coordinator(),
         LEADER,
-        Aim::Leader { place: 1 },
+        Aim::Leader { partition_ref: 1 },
     ];
     with_handovers(scenario, &roles, stream)
 }
@@ -202,7 +212,7 @@ pub(super) fn schemas(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let topic = *stream.pick(&[SchemasTopic::Compacted, SchemasTopic::Uncompacted]);
     with_handovers(
         cluster(scenario, 1, stream).schema_registry(5, topic),
-        &[Aim::SCHEMA_REGISTRY],
+        &[Aim::SchemaRegistry],
         stream,
     )
 }
@@ -216,7 +226,7 @@ pub(super) fn link(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     let scenario = add_link(without_clients(scenario, 1, stream), stream);
     with_handovers(
         scenario,
-        &[Aim::MIRROR, Aim::MIRROR, Aim::Controller],
+        &[Aim::Mirror, Aim::Mirror, Aim::Controller],
         stream,
     )
 }
@@ -233,7 +243,7 @@ pub(super) fn unclean_records(scenario: Scenario, stream: &mut Stream) -> Scenar
         .fault(
             Trigger::End,
             Fault::ForceQuorum {
-                node: stream.index(3),
+                node: node_id(stream.index(3)),
             },
         );
     with_unclean_elections(scenario.fault_at(0, LATE_REQUESTS), "t0", stream)

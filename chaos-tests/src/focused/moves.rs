@@ -1,9 +1,10 @@
 //! Focused scenarios for reassignment and balancing.
 
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
     disk::Survival,
     history::Acks,
-    plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Order, Trigger},
+    plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Order, Trigger, node_id},
     random::Stream,
     scenario::{FlushPolicy, Producers, Scenario},
 };
@@ -13,13 +14,13 @@ fn loaded(scenario: Scenario, partitions: i32, stream: &mut Stream) -> Scenario 
         pause_ms: (50, 200),
         ..Producers::new(1, Acks::All)
     };
-    let rule = *stream.pick(&[
+    let flush_policy = *stream.pick(&[
         FlushPolicy::Durable,
         FlushPolicy::Durable,
         FlushPolicy::Replicated,
     ]);
     scenario
-        .topic("t0", partitions, rule)
+        .topic("t0", partitions, flush_policy)
         .replication(3, 2)
         .idempotent_producers(producers)
         .producers(Producers {
@@ -33,10 +34,16 @@ fn loaded(scenario: Scenario, partitions: i32, stream: &mut Stream) -> Scenario 
 fn restart(node: usize, stream: &mut Stream) -> Fault {
     let down_ms = stream.magnitude(10..=3_000);
     match stream.below(3) {
-        0 => Fault::Crash { node, down_ms },
-        1 => Fault::CleanStop { node, down_ms },
+        0 => Fault::Crash {
+            node: node_id(node),
+            down_ms,
+        },
+        1 => Fault::CleanStop {
+            node: node_id(node),
+            down_ms,
+        },
         _ => Fault::PowerLoss {
-            node,
+            node: node_id(node),
             down_ms,
             survival: Survival::Scattered,
         },
@@ -55,14 +62,14 @@ pub(super) fn reassignments(scenario: Scenario, stream: &mut Stream) -> Scenario
             round * 1_500,
             Fault::Audit {
                 audit: Audit::Reassignment,
-                place: 0,
+                partition_ref: 0,
             },
         );
     }
     for node in 0..4 {
         let (kind, file) = *stream.pick(&[(OpKind::Rename, "t0-0"), (OpKind::Open, "t0-0/*.log")]);
         let when = Trigger::Storage {
-            node,
+            node: node_id(node),
             kind,
             file: Glob::new(file),
             nth: stream.within(1..=3),
@@ -84,13 +91,13 @@ pub(super) fn balancing(scenario: Scenario, stream: &mut Stream) -> Scenario {
             9_000,
             Fault::Audit {
                 audit: Audit::Decommission,
-                place: 4,
+                partition_ref: 4,
             },
         )
         .fault_at(
             stream.within(8_000..=13_000),
             Fault::Crash {
-                node: 4,
+                node: NodeId(5),
                 down_ms: 14_000,
             },
         );
@@ -99,7 +106,12 @@ pub(super) fn balancing(scenario: Scenario, stream: &mut Stream) -> Scenario {
         let fault = Box::new(restart(0, stream));
         scenario = scenario
             .late_broker()
-            .fault_at(at, Fault::Join { node })
+            .fault_at(
+                at,
+                Fault::Join {
+                    node: node_id(node),
+                },
+            )
             .fault_at(
                 at + stream.magnitude(50..=8_000),
                 Fault::Aimed {
@@ -119,31 +131,34 @@ pub(super) fn planned_changes(scenario: Scenario, stream: &mut Stream) -> Scenar
         pause_ms: (1, 8),
         ..Producers::new(1, Acks::Leader)
     };
-    let rule = *stream.pick(&[FlushPolicy::Durable, FlushPolicy::Replicated]);
+    let flush_policy = *stream.pick(&[FlushPolicy::Durable, FlushPolicy::Replicated]);
     let (factor, min_isr) = *stream.pick(&[(3, 2), (3, 2), (3, 1), (2, 1), (2, 2)]);
     let interval = *stream.pick(&["2", "300"]);
     let mut scenario = scenario
-        .topic("t0", 4, rule)
+        .topic("t0", 4, flush_policy)
         .replication(factor, min_isr)
         .producers(producers)
         .property("leader.imbalance.check.interval.seconds", interval)
         .late_broker()
-        .fault_at(stream.within(500..=3_000), Fault::Join { node: 3 })
+        .fault_at(stream.within(500..=3_000), Fault::Join { node: NodeId(4) })
         .lasting_ms(6 * ROUND_MS);
 
     for round in 1..=5 {
-        let (node, down_ms) = (stream.index(4), stream.magnitude(10..=500));
+        let (node, down_ms) = (node_id(stream.index(4)), stream.magnitude(10..=500));
         let at = round * ROUND_MS + stream.within(0..=1_000);
         scenario = scenario.fault_at(at, Fault::CleanStop { node, down_ms });
         for _ in 0..3 {
-            let place = stream.index(4);
-            let audit = |audit, place| Fault::Audit { audit, place };
+            let partition_ref = stream.index(4);
+            let audit = |audit, partition_ref| Fault::Audit {
+                audit,
+                partition_ref,
+            };
             let change = match stream.below(8) {
                 0 => audit(Audit::Rebalance, 0),
                 1 => audit(Audit::Decommission, 0),
-                2..=4 => audit(Audit::Reassignment, place),
+                2..=4 => audit(Audit::Reassignment, partition_ref),
                 _ => Fault::Ordered {
-                    order: Order::ElectPreferred { place },
+                    order: Order::ElectPreferred { partition_ref },
                 },
             };
             scenario = scenario.fault_at(round * ROUND_MS + stream.below(ROUND_MS), change);
@@ -170,7 +185,13 @@ pub(super) fn planned_stops(scenario: Scenario, stream: &mut Stream) -> Scenario
     for round in 1..=3 {
         let (node, down_ms) = ((first + round) % 3, 10);
         let at = round as u64 * ROUND_MS + stream.below(100);
-        scenario = scenario.fault_at(at, Fault::CleanStop { node, down_ms });
+        scenario = scenario.fault_at(
+            at,
+            Fault::CleanStop {
+                node: node_id(node),
+                down_ms,
+            },
+        );
     }
     scenario
 }

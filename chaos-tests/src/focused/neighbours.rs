@@ -1,5 +1,6 @@
 //! Focused scenarios for clients and brokers that must not stall the others.
 
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
     cluster::Surroundings,
     disk::Latency,
@@ -25,14 +26,20 @@ pub(super) fn bystander(scenario: Scenario, stream: &mut Stream) -> Scenario {
         },
         ..Surroundings::default()
     };
-    let (audit, place) = (Audit::Bystander, 0);
+    let (audit, partition_ref) = (Audit::Bystander, 0);
     let scenario = scenario
         .surroundings(surroundings)
         .property("seedlog.memory.budget.bytes", "4194304")
         .topic("t0", 2, FlushPolicy::Durable)
         .replication(3, 2)
         .producers(Producers::new(1, Acks::All))
-        .fault_at(500, Fault::Audit { audit, place })
+        .fault_at(
+            500,
+            Fault::Audit {
+                audit,
+                partition_ref,
+            },
+        )
         .lasting_ms(9_000);
     let pauses = match stream.below(3) {
         0 => Vec::new(),
@@ -41,6 +48,12 @@ pub(super) fn bystander(scenario: Scenario, stream: &mut Stream) -> Scenario {
     };
     let times = (stream.within(1_500..=2_500)..).step_by(520);
     times.zip(pauses).fold(scenario, |scenario, (at, for_ms)| {
-        scenario.fault_at(at, Fault::Pause { node: 2, for_ms })
+        scenario.fault_at(
+            at,
+            Fault::Pause {
+                node: NodeId(3),
+                for_ms,
+            },
+        )
     })
 }

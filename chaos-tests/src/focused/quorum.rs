@@ -3,8 +3,8 @@
 use seedlog_sim::{
     disk::Survival,
     history::Acks,
-    network::{Cut, Ends},
-    plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Order, Trigger},
+    network::{Ends, NetworkPath},
+    plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Order, Trigger, node_id},
     random::Stream,
     scenario::{CONTROL_PLANE, FlushPolicy, Producers, Scenario},
 };
@@ -12,7 +12,7 @@ use seedlog_sim::{
 const LASTING_MS: u64 = 20_000;
 const OPERATOR: Fault = Fault::Audit {
     audit: Audit::Voters,
-    place: 0,
+    partition_ref: 0,
 };
 
 /// Operators remove and add voters at the same time.
@@ -39,7 +39,7 @@ pub(super) fn disk_replacement(scenario: Scenario, stream: &mut Stream) -> Scena
     }
     for _ in 0..wipes {
         let wipe = Fault::Wipe {
-            node: stream.index(nodes),
+            node: node_id(stream.index(nodes)),
             down_ms: stream.magnitude(1..=3_000),
         };
         scenario = scenario.fault_at(at + stream.below(2_000), maybe_at_leader(wipe, stream));
@@ -52,25 +52,25 @@ pub(super) fn metadata_snapshots(scenario: Scenario, stream: &mut Stream) -> Sce
     let mut scenario = with_faults(scenario.brokers(4), (4, 2), stream).short_metadata_log(150);
     let recreates = stream.one_in(2);
     for at in (500..LASTING_MS).step_by(4_000) {
-        let (node, place) = (stream.index(4), stream.index(2));
-        let cut = Cut {
+        let (node, partition_ref) = (node_id(stream.index(4)), stream.index(2));
+        let blocked = NetworkPath {
             from: Ends::Node(node),
             to: Ends::Nodes,
             listener: Some(CONTROL_PLANE),
         };
         let change = if recreates {
             Fault::Recreate {
-                place,
+                partition_ref,
                 pause_ms: 50,
             }
         } else {
             Fault::Audit {
                 audit: Audit::Reassignment,
-                place,
+                partition_ref,
             }
         };
         let order = Order::Configure {
-            place,
+            partition_ref,
             name: "min.insync.replicas".to_owned(),
             value: stream.within(1..=2).to_string(),
         };
@@ -84,8 +84,8 @@ pub(super) fn metadata_snapshots(scenario: Scenario, stream: &mut Stream) -> Sce
         scenario = scenario
             .fault_at(
                 at,
-                Fault::Cut {
-                    cut,
+                Fault::NetworkPartition {
+                    blocked,
                     for_ms: stream.within(1_000..=3_500),
                 },
             )
@@ -115,9 +115,9 @@ fn with_faults(scenario: Scenario, (nodes, min_isr): (usize, u8), stream: &mut S
         scenario = scenario.short_metadata_log(stream.magnitude(200..=1_000));
     }
     for _ in 0..stream.within(3..=7) {
-        let (node, millis) = (stream.index(nodes), stream.magnitude(100..=5_000));
-        let cut = |from, to| Fault::Cut {
-            cut: Cut {
+        let (node, millis) = (node_id(stream.index(nodes)), stream.magnitude(100..=5_000));
+        let blocked = |from, to| Fault::NetworkPartition {
+            blocked: NetworkPath {
                 from,
                 to,
                 listener: Some(CONTROL_PLANE),
@@ -138,8 +138,8 @@ fn with_faults(scenario: Scenario, (nodes, min_isr): (usize, u8), stream: &mut S
                 node,
                 for_ms: millis,
             },
-            3 => cut(Ends::Node(node), Ends::Nodes),
-            _ => cut(Ends::Nodes, Ends::Node(node)),
+            3 => blocked(Ends::Node(node), Ends::Nodes),
+            _ => blocked(Ends::Nodes, Ends::Node(node)),
         };
         let when = if stream.one_in(3) {
             Trigger::At(stream.below(LASTING_MS))

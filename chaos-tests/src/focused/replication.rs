@@ -1,16 +1,17 @@
 //! Focused scenarios for the ISR, truncation and elections.
 
+use seedlog_core::ids::NodeId;
 use seedlog_sim::{
     disk::Survival,
     group::{Group, Protocol},
     history::Acks,
-    network::{Cut, Ends, Jam},
-    plan::{Aim, ClockFault, Decisive, Fault, LinkFault, Order, StoreFault, Trigger},
+    network::{Ends, Jam, NetworkPath},
+    plan::{Aim, ClockFault, Decisive, Fault, LinkFault, Order, StoreFault, Trigger, node_id},
     random::Stream,
     scenario::{CONTROL_PLANE, DATA_PLANE, FlushPolicy, Producers, Scenario},
 };
 
-const LEADER: Aim = Aim::Leader { place: 0 };
+const LEADER: Aim = Aim::Leader { partition_ref: 0 };
 const LAG: &str = "replica.lag.time.max.ms";
 const SESSION: &str = "broker.session.timeout.ms";
 
@@ -23,17 +24,17 @@ fn producer() -> Producers {
     }
 }
 
-const fn path(from: Ends, to: Ends, listener: u16) -> Cut {
-    Cut {
+const fn path(from: Ends, to: Ends, listener: u16) -> NetworkPath {
+    NetworkPath {
         from,
         to,
         listener: Some(listener),
     }
 }
 
-pub(super) const fn cut(from: Ends, to: Ends, listener: u16, for_ms: u64) -> Fault {
-    Fault::Cut {
-        cut: path(from, to, listener),
+pub(super) const fn blocked(from: Ends, to: Ends, listener: u16, for_ms: u64) -> Fault {
+    Fault::NetworkPartition {
+        blocked: path(from, to, listener),
         for_ms,
     }
 }
@@ -46,16 +47,22 @@ pub(super) fn aimed(at: Aim, fault: Fault) -> Fault {
 }
 
 const fn crash(down_ms: u64) -> Fault {
-    Fault::Crash { node: 0, down_ms }
+    Fault::Crash {
+        node: NodeId(1),
+        down_ms,
+    }
 }
 
 pub(super) const fn restart(down_ms: u64) -> Fault {
-    Fault::CleanStop { node: 0, down_ms }
+    Fault::CleanStop {
+        node: NodeId(1),
+        down_ms,
+    }
 }
 
 pub(super) const fn power_loss(node: usize, down_ms: u64) -> Fault {
     Fault::PowerLoss {
-        node,
+        node: node_id(node),
         down_ms,
         survival: Survival::Nothing,
     }
@@ -74,9 +81,9 @@ pub(super) const fn slow(listener: u16, by_ms: u64, for_ms: u64) -> Fault {
 
 /// A follower catches up and falls behind again faster than the controller commits ISR changes.
 pub(super) fn isr_churn(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
-    let (follower, mut at) = (Ends::Node(stream.index(3)), 500);
+    let (follower, mut at) = (Ends::Node(node_id(stream.index(3))), 500);
     for for_ms in [3_000, 4_000, 8_000] {
-        scenario = scenario.fault_at(at, cut(follower, Ends::Nodes, DATA_PLANE, for_ms));
+        scenario = scenario.fault_at(at, blocked(follower, Ends::Nodes, DATA_PLANE, for_ms));
         at += for_ms + stream.within(30..=300);
     }
     scenario
@@ -95,7 +102,7 @@ pub(super) fn isr_churn(mut scenario: Scenario, stream: &mut Stream) -> Scenario
 pub(super) fn late_requests(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let node = stream.index(3);
     let when = Trigger::Event {
-        node,
+        node: node_id(node),
         event: Decisive::IsrProposed,
         nth: 1,
         after_ms: 0,
@@ -111,18 +118,24 @@ pub(super) fn late_requests(scenario: Scenario, stream: &mut Stream) -> Scenario
         .property(SESSION, "9000")
         .fault_at(
             500,
-            cut(
-                Ends::Node((node + 1) % 3),
-                Ends::Node(node),
+            blocked(
+                Ends::Node(node_id((node + 1) % 3)),
+                Ends::Node(node_id(node)),
                 DATA_PLANE,
                 12_000,
             ),
         )
         .fault_at(
             2_500,
-            cut(Ends::Nodes, Ends::Node(node), DATA_PLANE, 10_000),
+            blocked(Ends::Nodes, Ends::Node(node_id(node)), DATA_PLANE, 10_000),
         )
-        .fault(when, Fault::Link { node, fault })
+        .fault(
+            when,
+            Fault::Link {
+                node: node_id(node),
+                fault,
+            },
+        )
         .lasting_ms(13_000)
 }
 
@@ -151,7 +164,10 @@ pub(super) fn divergence(mut scenario: Scenario, stream: &mut Stream) -> Scenari
             pause_ms,
             ..producer()
         })
-        .fault_at(1_000, cut(Ends::Nodes, Ends::Nodes, DATA_PLANE, at + 1_000))
+        .fault_at(
+            1_000,
+            blocked(Ends::Nodes, Ends::Nodes, DATA_PLANE, at + 1_000),
+        )
         .lasting_ms(at + 3_000)
 }
 
@@ -159,7 +175,7 @@ pub(super) fn divergence(mut scenario: Scenario, stream: &mut Stream) -> Scenari
 pub(super) fn journal(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     for node in 0..3 {
         let when = Trigger::Event {
-            node,
+            node: node_id(node),
             event: Decisive::LogDiverged,
             nth: 1,
             after_ms: stream.within(300..=2_000),
@@ -182,8 +198,17 @@ pub(super) fn journal(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
             acks: Acks::All,
             ..producer()
         })
-        .fault_at(1_000, cut(Ends::Nodes, Ends::Nodes, DATA_PLANE, 3_000))
-        .fault_at(2_000, aimed(LEADER, Fault::Pause { node, for_ms }))
+        .fault_at(1_000, blocked(Ends::Nodes, Ends::Nodes, DATA_PLANE, 3_000))
+        .fault_at(
+            2_000,
+            aimed(
+                LEADER,
+                Fault::Pause {
+                    node: node_id(node),
+                    for_ms,
+                },
+            ),
+        )
         .fault_at(
             stream.within(9_000..=11_000),
             power_loss(stream.index(3), 100),
@@ -197,7 +222,10 @@ pub(super) fn last_replica(mut scenario: Scenario, stream: &mut Stream) -> Scena
         let at = stream.within(6_000..=9_000);
         scenario = scenario.fault_at(at, aimed(LEADER, restart(2_000)));
     }
-    let follower = Aim::Follower { place: 0, nth: 0 };
+    let follower = Aim::Follower {
+        partition_ref: 0,
+        nth: 0,
+    };
     scenario
         .topic("t0", 1, FlushPolicy::Replicated)
         .replication(2, 2)
@@ -205,7 +233,7 @@ pub(super) fn last_replica(mut scenario: Scenario, stream: &mut Stream) -> Scena
         .readers(1)
         .fault_at(
             1_000,
-            cut(
+            blocked(
                 Ends::Nodes,
                 Ends::Nodes,
                 DATA_PLANE,
@@ -229,13 +257,13 @@ pub(super) fn stale_metadata(scenario: Scenario, stream: &mut Stream) -> Scenari
             3_000,
             aimed(
                 LEADER,
-                cut(Ends::Nodes, Ends::Node(0), CONTROL_PLANE, 9_000),
+                blocked(Ends::Nodes, Ends::Node(NodeId(1)), CONTROL_PLANE, 9_000),
             ),
         )
         .fault_at(
             3_500,
             Fault::Ordered {
-                order: Order::ElectPreferred { place: 0 },
+                order: Order::ElectPreferred { partition_ref: 0 },
             },
         )
         .fault_at(stream.within(5_000..=8_000), aimed(LEADER, crash(300)))
@@ -245,18 +273,18 @@ pub(super) fn stale_metadata(scenario: Scenario, stream: &mut Stream) -> Scenari
 /// A deposed controller whose clock stands still is reachable when newer leaders change their ISR.
 pub(super) fn zombie_controller(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     for fault in [
-        cut(
+        blocked(
             Ends::After(1 + stream.index(2)),
-            Ends::Node(0),
+            Ends::Node(NodeId(1)),
             CONTROL_PLANE,
             12_000,
         ),
         Fault::Clock {
-            node: 0,
+            node: NodeId(1),
             fault: ClockFault::Stall { for_ms: 12_000 },
         },
         Fault::Pause {
-            node: 0,
+            node: NodeId(1),
             for_ms: 7_000,
         },
     ] {
@@ -267,7 +295,7 @@ pub(super) fn zombie_controller(mut scenario: Scenario, stream: &mut Stream) -> 
         .replication(3, 1)
         // Without writes, only the partitions that got a new leader shrink their ISR.
         .property(LAG, "4500")
-        .fault_at(1_000, cut(Ends::Nodes, Ends::Nodes, DATA_PLANE, 12_000))
+        .fault_at(1_000, blocked(Ends::Nodes, Ends::Nodes, DATA_PLANE, 12_000))
         .lasting_ms(13_000)
 }
 
@@ -275,7 +303,10 @@ pub(super) fn zombie_controller(mut scenario: Scenario, stream: &mut Stream) -> 
 pub(super) fn catch_up(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let (node, down_ms) = (stream.index(3), stream.within(3_000..=6_000));
     let fault = if stream.one_in(2) {
-        Fault::Wipe { node, down_ms }
+        Fault::Wipe {
+            node: node_id(node),
+            down_ms,
+        }
     } else {
         power_loss(node, down_ms)
     };
@@ -307,7 +338,12 @@ pub(super) fn failovers(mut scenario: Scenario, stream: &mut Stream) -> Scenario
                 at,
                 aimed(
                     target,
-                    cut(Ends::Node(0), Ends::Nodes, DATA_PLANE, for_ms + 1_000),
+                    blocked(
+                        Ends::Node(NodeId(1)),
+                        Ends::Nodes,
+                        DATA_PLANE,
+                        for_ms + 1_000,
+                    ),
                 ),
             )
             .fault_at(at + for_ms, aimed(target, crash(300)));
@@ -343,18 +379,23 @@ pub(super) fn elections(mut scenario: Scenario, stream: &mut Stream) -> Scenario
         let at = at + stream.below(1_000);
         let fault = match stream.below(3) {
             0 => power_loss(0, millis),
-            1 => cut(Ends::Node(0), Ends::Nodes, CONTROL_PLANE, 1_000 + millis),
+            1 => blocked(
+                Ends::Node(NodeId(1)),
+                Ends::Nodes,
+                CONTROL_PLANE,
+                1_000 + millis,
+            ),
             _ => {
                 // One voter misses the controller's last commit.
                 let order = Order::Configure {
-                    place: 0,
+                    partition_ref: 0,
                     name: "retention.ms".to_owned(),
                     value: (at + 3_600_000).to_string(),
                 };
                 scenario = scenario
                     .fault_at(at + 1, Fault::Ordered { order })
                     .fault_at(at + 700, aimed(Aim::Controller, power_loss(0, 2_000)));
-                cut(Ends::Node(0), Ends::After(1), CONTROL_PLANE, 3_000)
+                blocked(Ends::Node(NodeId(1)), Ends::After(1), CONTROL_PLANE, 3_000)
             }
         };
         scenario = scenario.fault_at(at, aimed(Aim::Controller, fault));
@@ -391,7 +432,7 @@ pub(super) fn tiered_elections(scenario: Scenario, stream: &mut Stream) -> Scena
         scenario = scenario
             .fault_at(
                 at,
-                cut(
+                blocked(
                     Ends::Nodes,
                     Ends::Nodes,
                     DATA_PLANE,

@@ -34,7 +34,7 @@ fn secured(mut scenario: Scenario, stream: &mut Stream, until_ms: u64) -> Scenar
             stream.within(500..=until_ms),
             Fault::Audit {
                 audit: Audit::Credentials,
-                place: 0,
+                partition_ref: 0,
             },
         );
     }

@@ -1,7 +1,7 @@
 //! Focused scenarios that hold a short window open, or hit it many times: between a step and its fsync, commit or announcement.
 
 use seedlog_sim::{
-    disk::Damage,
+    disk::Corruption,
     group::{Group, Protocol},
     history::Acks,
     network::Ends,
@@ -11,7 +11,8 @@ use seedlog_sim::{
     transaction::{Processor, TransactionStep},
 };
 
-use super::replication::{aimed, cut, power_loss, restart, slow};
+use super::replication::{aimed, blocked, power_loss, restart, slow};
+use seedlog_core::ids::NodeId;
 
 fn producer() -> Producers {
     Producers {
@@ -24,12 +25,12 @@ fn producer() -> Producers {
 /// Requests and jobs overlap on the files that partitions share, and the power fails as the first completes.
 pub(super) fn overlaps(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     for at in (1_000..15_000).step_by(1_000) {
-        for place in 0..3 {
+        for partition_ref in 0..3 {
             scenario = scenario.fault_at(
                 at + stream.below(5),
                 Fault::Audit {
                     audit: Audit::DeleteRecords,
-                    place,
+                    partition_ref,
                 },
             );
         }
@@ -83,7 +84,7 @@ pub(super) fn uncommitted_state(scenario: Scenario, stream: &mut Stream) -> Scen
         for nth in 1..=2 {
             let stall = aimed(
                 coordinator,
-                cut(Ends::Node(0), Ends::After(nth), DATA_PLANE, 5_000),
+                blocked(Ends::Node(NodeId(1)), Ends::After(nth), DATA_PLANE, 5_000),
             );
             if nth == 1 || stream.one_in(4) {
                 scenario = scenario.fault_at(at, Fault::AtStep(step, 0, stall.into()));
@@ -96,7 +97,12 @@ pub(super) fn uncommitted_state(scenario: Scenario, stream: &mut Stream) -> Scen
 
 /// A follower misses a whole leader epoch, so it sees the same leader in a later one, over the same connection.
 pub(super) fn missed_epoch(scenario: Scenario, stream: &mut Stream) -> Scenario {
-    let silence = |aim, for_ms| aimed(aim, cut(Ends::Node(0), Ends::Nodes, CONTROL_PLANE, for_ms));
+    let silence = |aim, for_ms| {
+        aimed(
+            aim,
+            blocked(Ends::Node(NodeId(1)), Ends::Nodes, CONTROL_PLANE, for_ms),
+        )
+    };
     scenario
         .brokers(5)
         .topic("t0", 1, FlushPolicy::Durable)
@@ -106,7 +112,7 @@ pub(super) fn missed_epoch(scenario: Scenario, stream: &mut Stream) -> Scenario 
             1_000,
             silence(
                 Aim::Follower {
-                    place: 0,
+                    partition_ref: 0,
                     nth: stream.index(2),
                 },
                 20_000,
@@ -114,12 +120,12 @@ pub(super) fn missed_epoch(scenario: Scenario, stream: &mut Stream) -> Scenario 
         )
         .fault_at(
             stream.within(1_000..=4_000),
-            silence(Aim::Leader { place: 0 }, 6_000),
+            silence(Aim::Leader { partition_ref: 0 }, 6_000),
         )
         .fault_at(
             17_000,
             Fault::Ordered {
-                order: Order::ElectPreferred { place: 0 },
+                order: Order::ElectPreferred { partition_ref: 0 },
             },
         )
         .lasting_ms(23_000)
@@ -129,7 +135,7 @@ pub(super) fn missed_epoch(scenario: Scenario, stream: &mut Stream) -> Scenario 
 /// Leaders change on a slow network, so rack-aware consumers meet high watermarks that are not current yet.
 pub(super) fn rack_readers(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     for at in (2_000..30_000).step_by(3_000) {
-        scenario = scenario.fault_at(at, aimed(Aim::Leader { place: 0 }, restart(1)));
+        scenario = scenario.fault_at(at, aimed(Aim::Leader { partition_ref: 0 }, restart(1)));
     }
     scenario
         .topic("t0", 1, FlushPolicy::Durable)
@@ -149,15 +155,15 @@ pub(super) fn rack_readers(mut scenario: Scenario, stream: &mut Stream) -> Scena
 /// Indexes are lost, and lookups meet their rebuild on a disk that has no space for them.
 pub(super) fn lost_indexes(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     for at in (3_000..20_000).step_by(2_000) {
-        let (damage, file) = (
-            *stream.pick(&[Damage::Remove, Damage::Remove, Damage::Cut]),
+        let (corruption, file) = (
+            *stream.pick(&[Corruption::Remove, Corruption::Remove, Corruption::Truncate]),
             Glob::new("t0-0/*index"),
         );
         scenario = scenario.fault_at(
             at,
-            Fault::Damage {
-                node: 0,
-                damage,
+            Fault::CorruptOffline {
+                node: NodeId(1),
+                corruption,
                 file,
                 down_ms: 10,
                 clean: stream.one_in(2),
@@ -167,7 +173,15 @@ pub(super) fn lost_indexes(mut scenario: Scenario, stream: &mut Stream) -> Scena
             let fault = PlannedDiskFault::NoInodes { for_ms: 1_000 };
             scenario = scenario.fault_at(
                 at,
-                Fault::After("ready".to_owned(), 0, Fault::Disk { node: 0, fault }.into()),
+                Fault::After(
+                    "ready".to_owned(),
+                    0,
+                    Fault::Disk {
+                        node: NodeId(1),
+                        fault,
+                    }
+                    .into(),
+                ),
             );
         }
         for audit in [
@@ -176,7 +190,13 @@ pub(super) fn lost_indexes(mut scenario: Scenario, stream: &mut Stream) -> Scena
             Audit::Lookups,
             Audit::DeleteRecords,
         ] {
-            scenario = scenario.fault_at(at + 600, Fault::Audit { audit, place: 0 });
+            scenario = scenario.fault_at(
+                at + 600,
+                Fault::Audit {
+                    audit,
+                    partition_ref: 0,
+                },
+            );
         }
     }
     scenario

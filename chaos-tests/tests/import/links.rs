@@ -1,8 +1,12 @@
 //! Kafka's files, and a backup made of hard links, on disks that misreport links.
 
-use seedlog_core::ids::Epoch;
+use seedlog_core::ids::{Epoch, NodeId};
 use seedlog_sim::{
-    broker::today, cluster::Cluster, disk::LinkFaults, node::Release, plan::Fault,
+    broker::today,
+    cluster::Cluster,
+    disk::LinkFaults,
+    node::Release,
+    plan::{Fault, node_id},
     scenario::Scenario,
 };
 
@@ -102,7 +106,10 @@ fn start(disk: &Disk, release: &Release) -> Cluster {
     }
     let mut cluster = scenario.cluster_without_checkers(1, release);
     let (node, down_ms) = (0, 1 << 30);
-    cluster.strike(Fault::Crash { node, down_ms });
+    cluster.strike(Fault::Crash {
+        node: node_id(node),
+        down_ms,
+    });
     *cluster.disk_mut(node) = disk.clone();
     cluster.start_node(node);
     cluster
@@ -137,7 +144,7 @@ fn assert_outside_stays(disk: &Disk, stride: u64) {
         }
         step = cluster.disk(0).step();
         cluster.strike(Fault::PowerLoss {
-            node: 0,
+            node: NodeId(1),
             down_ms: 1,
             survival: SURVIVALS[step as usize % SURVIVALS.len()],
         });

@@ -23,7 +23,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::progress::{MOVING_BYTES, Mark, Progress};
+use self::progress::{MOVING_BYTES, Milestone, Progress};
 use crate::{
     ids::ConnectionId,
     planted::{Planted, PlantedSet},
@@ -421,7 +421,7 @@ impl Admission {
             if frame.size <= SMALL_FRAME_BYTES || id.is_dialled() || is_waiting {
                 continue;
             }
-            let start = Mark {
+            let start = Milestone {
                 received,
                 sweeps_since: 0,
             };

@@ -9,12 +9,12 @@ pub(super) const MOVING_BYTES: usize = 1 << 10;
 
 /// How far a large frame had come when it last made enough progress.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Mark {
+pub(super) struct Milestone {
     pub(super) received: usize,
     pub(super) sweeps_since: u8,
 }
 
-impl Mark {
+impl Milestone {
     /// Counts a sweep, and returns whether the last [`SLOW_SWEEPS`] have brought less than `enough`.
     pub(super) const fn is_missed(&mut self, received: usize, enough: usize) -> bool {
         if received >= self.received + enough {
@@ -27,6 +27,6 @@ impl Mark {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Progress {
-    pub(super) fast: Mark,
-    pub(super) moving: Mark,
+    pub(super) fast: Milestone,
+    pub(super) moving: Milestone,
 }

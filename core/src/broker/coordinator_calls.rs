@@ -47,7 +47,7 @@ impl CoordinatorLane {
         };
         // Each call has its own limit.
         let share_state = LaneConfig {
-            answer_bytes_max: i32::MAX as usize,
+            response_bytes_max: i32::MAX as usize,
             ..LaneConfig::DEFAULT
         };
         // Every transactional producer may need one at the same time.
@@ -132,7 +132,7 @@ impl CoordinatorCalls {
             version,
             body: body.unwrap_or_default(),
             timeout_ms: TIMEOUT_MS,
-            answer_bytes_max: RESPONSE_BYTES_MAX,
+            response_bytes_max: RESPONSE_BYTES_MAX,
         };
         self.last_id += 1;
         let id = CallId(self.last_id);
@@ -141,7 +141,7 @@ impl CoordinatorCalls {
     }
 
     pub(super) fn poll_response(&mut self) -> Option<(coordinator::CallId, Option<ResponseBody>)> {
-        let response = self.peers.poll_answer()?;
+        let response = self.peers.poll_result()?;
         let (id, version, decode) = self
             .calls
             .remove(&response.id)

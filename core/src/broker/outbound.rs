@@ -97,7 +97,7 @@ impl Outbound {
     /// Returns the caller, destination and outcome of the next completed request.
     fn poll_response(&mut self) -> Option<(Caller, NodeId, Result<Bytes, CallError>)> {
         loop {
-            let CallResult { id, node, outcome } = self.peers.poll_answer()?;
+            let CallResult { id, node, outcome } = self.peers.poll_result()?;
             if let Some(caller) = self.callers.remove(&id) {
                 return Some((caller, node, outcome));
             }

@@ -147,7 +147,7 @@ fn of(partition: &Partition) -> PartitionProbe {
     PartitionProbe {
         name: partition.name().clone(),
         topic_id: partition.topic_id(),
-        rule: partition.settings().rule,
+        rule: partition.settings().flush_policy,
         state: partition.state(),
         is_cutting: log.state() == LogState::Opening,
         start: log.start(),

@@ -66,7 +66,7 @@ impl Broker {
             Call::Schemas { id, command } => self.submit_schema_command(id, *command),
             Call::RequestsWaited { seconds } => {
                 let waited = Duration::from_secs(seconds);
-                self.request_waits.on_refused(now, waited);
+                self.request_waits.on_rejected(now, waited);
             }
             Call::Timeout => self.on_timeout(),
             Call::Stop => self.stop(),

@@ -186,7 +186,10 @@ impl Broker {
     }
 
     fn rewrite_flushed_offsets(&mut self, found: Found, partition: Option<String>) {
-        let content = found.synced_marks.clone().filter(|it| !it.is_empty());
+        let content = found
+            .flushed_offsets_file
+            .clone()
+            .filter(|it| !it.is_empty());
         let Some(content) = content.filter(|_| is_own(&found, self.config.node_id)) else {
             return self.replay_journal(found, partition);
         };
@@ -228,7 +231,7 @@ fn replay_failed(error: &StartError) -> String {
 
 /// Checkpoints follow a durable identity. Kafka's file has another length, and must stay as it is.
 fn is_only_identity(found: &Found) -> bool {
-    let later_files = [files::RECOVERY_POINT, files::SYNCED_MARKS];
+    let later_files = [files::RECOVERY_POINT, files::FLUSHED_OFFSETS_FILE];
     let len = found.meta.as_ref().map_or(0, |it| it.encode().len() as u64);
     let is_own = |entry: &DirEntry| {
         entry.name == files::META_PROPERTIES && entry.kind == EntryKind::File { len }

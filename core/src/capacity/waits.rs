@@ -16,7 +16,7 @@ pub(crate) struct LongWaits {
 
 impl LongWaits {
     /// Records that a client still gets nothing after this wait.
-    pub(crate) fn on_refused(&mut self, now: Instant, waited: Duration) {
+    pub(crate) fn on_rejected(&mut self, now: Instant, waited: Duration) {
         if waited >= LONG {
             self.last = Some(now);
         }

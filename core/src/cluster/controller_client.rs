@@ -159,7 +159,7 @@ impl Cluster {
                 version,
                 body,
                 timeout_ms: millis_left(now, until).min(self.socket_timeout_ms()),
-                answer_bytes_max: RESPONSE_BYTES_MAX,
+                response_bytes_max: RESPONSE_BYTES_MAX,
             };
             let event = ClusterEvent::CallController(node, id, call);
             self.events.push_back(event);

@@ -10,7 +10,7 @@ use crate::{
     forwarding::{self, ENVELOPE, ForwardOutcome, Principal},
     protocol::{
         EncodeError, ErrorCode, FRAME_PREFIX_BYTES, decode_body, encode_call,
-        messages::EnvelopeRequestData, split_answer,
+        messages::EnvelopeRequestData, split_response,
     },
 };
 
@@ -36,10 +36,10 @@ pub(super) fn seal(
 /// Decodes the embedded response; `None` if the sender is not the active controller.
 pub(super) fn open(request: &AnyRequest, body: Bytes) -> Option<AnyReply> {
     let response = decode_body::<EnvelopeRequestData>(ENVELOPE, body).ok()?;
-    match forwarding::open_answer(CORRELATION, &response) {
+    match forwarding::open_response(CORRELATION, &response) {
         ForwardOutcome::Frame(frame) => {
             let (api, version) = controller_wire::api_and_version(request);
-            let (_, body) = split_answer((api.key(), version), &frame).ok()?;
+            let (_, body) = split_response((api.key(), version), &frame).ok()?;
             controller_wire::decode(request, body).ok()
         }
         ForwardOutcome::NotController => None,
@@ -81,7 +81,7 @@ mod tests {
     fn opened(response: EnvelopeResponseData) -> Option<i16> {
         let frame = encode_response(ENVELOPE, 1, response.into()).unwrap();
         let api = (ApiKey::Envelope.key(), ENVELOPE);
-        let (_, body) = split_answer(api, &frame.slice(FRAME_PREFIX_BYTES..)).unwrap();
+        let (_, body) = split_response(api, &frame.slice(FRAME_PREFIX_BYTES..)).unwrap();
         match open(&request(), body)? {
             AnyReply::Public(ControllerReply::CreateTopics(reply)) => {
                 Some(reply.topics[0].error_code)
@@ -96,7 +96,7 @@ mod tests {
             .with_error_code(error.code());
         let body = CreateTopicsResponseData::default().with_topics(vec![topic]);
         let (_, version) = controller_wire::api_and_version(&request());
-        forwarding::answer(version, CORRELATION, body.into()).unwrap()
+        forwarding::seal_response(version, CORRELATION, body.into()).unwrap()
     }
 
     #[test]
@@ -123,7 +123,7 @@ mod tests {
         }
         for error in [ErrorCode::UnsupportedVersion, ErrorCode::InvalidRequest] {
             let unknown = ErrorCode::UnknownServerError.code();
-            assert_eq!(opened(forwarding::refuse(error)), Some(unknown));
+            assert_eq!(opened(forwarding::reject(error)), Some(unknown));
         }
     }
 

@@ -45,7 +45,7 @@ impl Cluster {
         request: &DescribeQuorumRequestData,
         version: i16,
     ) -> DescribeQuorumResponseData {
-        if !wire::asks_for_metadata_quorum(request) {
+        if !wire::requests_metadata_quorum(request) {
             return wire::unknown_quorum(request);
         }
         let description = self.raft.describe_quorum(now.wall);

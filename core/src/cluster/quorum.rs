@@ -107,7 +107,7 @@ impl Cluster {
             version,
             body,
             timeout_ms: self.quorum_timeout_ms,
-            answer_bytes_max: RESPONSE_BYTES_MAX,
+            response_bytes_max: RESPONSE_BYTES_MAX,
         };
         Some(ClusterEvent::CallReplica(to, (id, kind), call))
     }
@@ -141,7 +141,7 @@ impl Cluster {
                 records,
                 ..
             } => self.on_committed(base_offset, &records)?,
-            RaftEvent::Founding => self.events.push_back(ClusterEvent::Bootstrapping),
+            RaftEvent::Bootstrapping => self.events.push_back(ClusterEvent::Bootstrapping),
             RaftEvent::BecameLeader { epoch } => {
                 let log_end = self.raft.probe().log_end;
                 self.controller.skip_to(self.raft.high_watermark());

@@ -43,7 +43,7 @@ impl VoterProbe {
             version: VERSION,
             body: encode_body(VERSION, &request).expect("the request is a valid constant"),
             timeout_ms,
-            answer_bytes_max: RESPONSE_BYTES_MAX,
+            response_bytes_max: RESPONSE_BYTES_MAX,
         }
     }
 

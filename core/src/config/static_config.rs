@@ -51,7 +51,7 @@ pub enum Finding {
         by: &'static str,
     },
     /// Records are acknowledged from the replicas' page caches, before an fsync.
-    FlushRuleReplicated {
+    FlushPolicyReplicated {
         /// The value of `log.flush.interval.messages`.
         value: String,
     },
@@ -111,7 +111,7 @@ impl fmt::Display for Finding {
                 )
             }
             Self::Hidden { name, by } => write!(f, "{name} has no effect because {by} is set too"),
-            Self::FlushRuleReplicated { value } => write!(
+            Self::FlushPolicyReplicated { value } => write!(
                 f,
                 "log.flush.interval.messages={value} selects the flush policy replicated: records are acknowledged without an \
                  fsync and can be lost if all in-sync replicas lose power; set it to {DURABLE_FLUSH_MESSAGES} to fsync first"
@@ -320,7 +320,7 @@ fn findings(values: &OverrideMap) -> Vec<Finding> {
     let durable = DURABLE_FLUSH_MESSAGES.parse().ok();
     if flush != durable {
         let value = flush.unwrap_or(KAFKA_FLUSH_MESSAGES).to_string();
-        findings.push(Finding::FlushRuleReplicated { value });
+        findings.push(Finding::FlushPolicyReplicated { value });
     }
     if let (Some(min), Some(factor)) = (
         number(values, broker_keys::MIN_INSYNC_REPLICAS.name()),

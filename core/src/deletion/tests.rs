@@ -10,7 +10,7 @@ use crate::{
     },
     ids::Uuid,
     protocol::private::ClockReading,
-    remote::keys::{Keys, Mark, ObjectName},
+    remote::keys::{Keys, Marker, ObjectName},
     time::{Instant, Now, Timestamp},
 };
 
@@ -403,7 +403,7 @@ fn cluster_knows_its_earlier_claims_and_not_those_of_a_fork() {
 }
 
 #[test]
-fn keys_of_marks_are_frozen() {
+fn keys_of_markers_are_frozen() {
     let (keys, claim) = (
         Keys::new("c"),
         StoreClaimV1 {
@@ -411,19 +411,19 @@ fn keys_of_marks_are_frozen() {
             token: 255,
         },
     );
-    for (mark, key) in [
-        (Mark::Broker(NodeId(2), 31), "clusters/c/broker-2-31"),
+    for (marker, key) in [
+        (Marker::Broker(NodeId(2), 31), "clusters/c/broker-2-31"),
         (
-            Mark::Claim(claim),
+            Marker::Claim(claim),
             "clusters/c/claim-00000000000000000007-00000000000000ff",
         ),
     ] {
         assert_eq!(
-            (keys.mark(mark).as_str(), keys.parse_mark(key)),
-            (key, Some(mark))
+            (keys.marker(marker).as_str(), keys.parse_marker(key)),
+            (key, Some(marker))
         );
     }
-    assert_eq!(keys.parse_mark("clusters/other/broker-2-31"), None);
+    assert_eq!(keys.parse_marker("clusters/other/broker-2-31"), None);
 }
 
 #[test]

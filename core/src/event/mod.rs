@@ -50,7 +50,7 @@ pub enum Event {
         limit: usize,
     },
     /// Recovery truncated a tail that was not known to be fsynced.
-    TailCut {
+    TailTruncated {
         /// The partition.
         partition: TopicPartition,
         /// The segment.
@@ -128,11 +128,11 @@ pub enum Event {
     },
     /// A stray partition directory was renamed: its topic was deleted while the broker was down, or the broker crashed during the
     /// deletion. It stays until an operator removes it.
-    FolderPutAside {
+    DirectorySetAside {
         /// The name under which it was found.
         partition: TopicPartition,
         /// The directory's new path.
-        folder: FilePath,
+        directory: FilePath,
         /// The topic id in the directory, if it was read.
         topic_id: Option<Uuid>,
     },
@@ -319,7 +319,7 @@ pub enum Event {
         to: Vec<NodeId>,
     },
     /// The controller rejected an ISR change; an earlier attempt may have applied it.
-    IsrRefused {
+    IsrRejected {
         /// The partition.
         partition: TopicPartition,
         /// The leader epoch of the request.
@@ -328,7 +328,7 @@ pub enum Event {
         error: ErrorCode,
     },
     /// A follower rejected the records in a Fetch response.
-    PayloadRefused {
+    PayloadRejected {
         /// The partition.
         partition: TopicPartition,
         /// The leader.

@@ -124,13 +124,13 @@ fn address(bytes: &Bytes) -> Option<IpAddr> {
 /// # Errors
 ///
 /// Returns an [`EncodeError`] if the response cannot be encoded in the client's version.
-pub fn answer(
+pub fn seal_response(
     version: i16,
     correlation_id: i32,
     body: ResponseBody,
 ) -> Result<EnvelopeResponseData, EncodeError> {
     if has_not_controller_error(&body) {
-        return Ok(refuse(ErrorCode::NotController));
+        return Ok(reject(ErrorCode::NotController));
     }
     let mut frame = encode_response(version, correlation_id, body)?;
     frame.advance(FRAME_PREFIX_BYTES);
@@ -139,13 +139,13 @@ pub fn answer(
 
 /// Builds the error response to an invalid envelope.
 #[must_use]
-pub fn refuse(error: ErrorCode) -> EnvelopeResponseData {
+pub fn reject(error: ErrorCode) -> EnvelopeResponseData {
     EnvelopeResponseData::default().with_error_code(error.code())
 }
 
 /// Unwraps an Envelope response.
 #[must_use]
-pub fn open_answer(correlation_id: i32, response: &EnvelopeResponseData) -> ForwardOutcome {
+pub fn open_response(correlation_id: i32, response: &EnvelopeResponseData) -> ForwardOutcome {
     match ErrorCode::from_code(response.error_code) {
         Some(ErrorCode::None) => response
             .response_data

@@ -18,6 +18,8 @@ mod tests;
 
 pub(crate) use self::envelope::has_not_controller_error;
 pub use self::{
-    envelope::{ENVELOPE, ForwardOutcome, Forwarded, answer, open_answer, refuse, seal, unseal},
+    envelope::{
+        ENVELOPE, ForwardOutcome, Forwarded, open_response, reject, seal, seal_response, unseal,
+    },
     principal::{Principal, PrincipalFault},
 };

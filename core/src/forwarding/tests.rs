@@ -107,8 +107,8 @@ fn envelope_that_cannot_be_opened_is_rejected_as_kafka_rejects_it() {
 
 #[test]
 fn forwarded_response_equals_a_direct_response() {
-    let response = answer(7, 77, created(ErrorCode::TopicAlreadyExists)).unwrap();
-    let ForwardOutcome::Frame(frame) = open_answer(77, &response) else {
+    let response = seal_response(7, 77, created(ErrorCode::TopicAlreadyExists)).unwrap();
+    let ForwardOutcome::Frame(frame) = open_response(77, &response) else {
         panic!("a response");
     };
     let (id, read) = decode_response::<CreateTopicsRequestData>(7, &frame).expect("whole");
@@ -116,7 +116,7 @@ fn forwarded_response_equals_a_direct_response() {
     let code = ErrorCode::TopicAlreadyExists.code();
     assert_eq!(read.topics[0].error_code, code);
     assert_eq!(
-        open_answer(78, &response),
+        open_response(78, &response),
         ForwardOutcome::Failed,
         "a response to another request"
     );
@@ -136,9 +136,9 @@ fn not_controller_response_is_not_relayed() {
             .with_topics(vec![topic])
             .into(),
     ] {
-        let response = answer(2, 77, body).unwrap();
+        let response = seal_response(2, 77, body).unwrap();
         assert_eq!(response.response_data, None);
-        assert_eq!(open_answer(77, &response), ForwardOutcome::NotController);
+        assert_eq!(open_response(77, &response), ForwardOutcome::NotController);
     }
 }
 
@@ -156,10 +156,10 @@ fn errors_of_the_envelope_are_not_the_clients() {
             ForwardOutcome::Failed,
         ),
     ] {
-        assert_eq!(open_answer(77, &refuse(error)), outcome);
+        assert_eq!(open_response(77, &reject(error)), outcome);
     }
     let empty = EnvelopeResponseData::default();
-    assert_eq!(open_answer(77, &empty), ForwardOutcome::Failed);
+    assert_eq!(open_response(77, &empty), ForwardOutcome::Failed);
     let unknown = EnvelopeResponseData::default().with_error_code(9_999);
-    assert_eq!(open_answer(77, &unknown), ForwardOutcome::Failed);
+    assert_eq!(open_response(77, &unknown), ForwardOutcome::Failed);
 }

@@ -2,7 +2,7 @@
 
 use super::{Call, Frontend, Services, TopicRef, unavailable};
 use crate::{
-    controller::decide::{MESSAGES_PER_ANSWER_MAX, invalid_topic_name},
+    controller::decide::{MESSAGES_PER_RESPONSE_MAX, invalid_topic_name},
     protocol::{
         ErrorCode, KafkaString,
         messages::{
@@ -41,7 +41,7 @@ pub(super) fn execute(
                 messages += 1;
                 let message = message
                     .as_ref()
-                    .filter(|_| messages <= MESSAGES_PER_ANSWER_MAX);
+                    .filter(|_| messages <= MESSAGES_PER_RESPONSE_MAX);
                 partition
                     .clone()
                     .with_error_code(code.code())

@@ -26,7 +26,7 @@ const NO_TIMESTAMP: i64 = -1;
 const USER: KafkaString = KafkaString::from_static("User");
 
 /// Kafka Streams replaces the response's message with its own, so only the broker's log can name the remedy.
-pub(super) fn refusal(
+pub(super) fn rejection(
     body: &RequestBody,
     context: &RequestContext,
     client: IpAddr,

@@ -97,8 +97,8 @@ impl Frontend {
             | RequestBody::StreamsGroupTopologyDescriptionUpdate(_)
             | RequestBody::StreamsGroupDescribe(_) => {
                 let client = self.connections.peer(call.token.connection);
-                let refusal = disabled::refusal(&body, context, client);
-                services.outputs.extend(refusal.map(Effect::Event));
+                let rejection = disabled::rejection(&body, context, client);
+                services.outputs.extend(rejection.map(Effect::Event));
                 let response = disabled::respond(&context.principal, call.version, body);
                 self.respond(services, call, response);
             }

@@ -11,7 +11,7 @@ use crate::{
     controller::{
         AnyReply, Capability, ControllerReply, ControllerRequest,
         decide::{
-            MESSAGES_PER_ANSWER_MAX, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
+            MESSAGES_PER_RESPONSE_MAX, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
             creatable, is_internal_topic,
         },
     },
@@ -307,7 +307,7 @@ impl Lookup {
         message: &str,
     ) {
         let coordinators = (0..).zip(self.keys).map(|(at, key)| Coordinator {
-            error_message: (at < MESSAGES_PER_ANSWER_MAX).then(|| text(message)),
+            error_message: (at < MESSAGES_PER_RESPONSE_MAX).then(|| text(message)),
             ..failure(key, error)
         });
         let response =

@@ -367,7 +367,7 @@ impl Frontend {
     }
 
     pub(crate) fn pending_requests(&self) -> usize {
-        self.connections.unanswered()
+        self.connections.pending_requests()
     }
 
     pub(crate) fn respond(
@@ -383,7 +383,7 @@ impl Frontend {
         let has_request_quota = self.amend(services, call, &mut body);
         let written = match call.envelope {
             None => encode_response(call.version, call.correlation_id, body),
-            Some(outer) => forwarding::answer(call.version, call.correlation_id, body)
+            Some(outer) => forwarding::seal_response(call.version, call.correlation_id, body)
                 .and_then(|inner| encode_response(ENVELOPE, outer, inner.into())),
         };
         if has_request_quota {

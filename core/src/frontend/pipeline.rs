@@ -102,7 +102,7 @@ impl Frontend {
             Ok(request) => request,
             Err(error) => {
                 match error.action() {
-                    FaultAction::Answer(bytes) => {
+                    FaultAction::Respond(bytes) => {
                         self.send(services.outputs, token, Some(Frame::Whole(bytes)));
                     }
                     FaultAction::Close => self.close(services.outputs, token, error.to_string()),

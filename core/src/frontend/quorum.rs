@@ -66,7 +66,7 @@ pub(super) fn execute(
 ) {
     match PeerCall::read(call.version, call.correlation_id, body).expect("a Raft API") {
         (peer, Ok(request)) => frontend.peers.add(call.token, peer, request),
-        (peer, Err(fault)) => send(frontend, services.outputs, call.token, peer.refuse(fault)),
+        (peer, Err(fault)) => send(frontend, services.outputs, call.token, peer.reject(fault)),
     }
 }
 
@@ -98,7 +98,7 @@ pub(super) fn open_envelope(
             let request = Decoded::without_frame(call, context, body);
             frontend.serve(services, request, Step::Authorize);
         }
-        Err(error) => frontend.respond(services, outer, forwarding::refuse(error)),
+        Err(error) => frontend.respond(services, outer, forwarding::reject(error)),
     }
 }
 

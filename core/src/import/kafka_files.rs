@@ -10,8 +10,8 @@ use crate::{
     log::{EPOCH_FILE, checkpoint, partition_metadata, segment_base},
     logdir::{
         files::{
-            CLEAN_SHUTDOWN, HIGH_WATERMARK, LOG_START, META_PROPERTIES, RECOVERY_POINT,
-            SYNCED_MARKS,
+            CLEAN_SHUTDOWN, FLUSHED_OFFSETS_FILE, HIGH_WATERMARK, LOG_START, META_PROPERTIES,
+            RECOVERY_POINT,
         },
         names::{self, METADATA_LOG},
     },
@@ -42,10 +42,8 @@ pub fn is_kafka_directory(disk: &mut dyn Disk, dir: &str) -> Result<bool, Import
     // Seedlog adds a checksum. One corrupt file must not make its own directory pass for Kafka's, so each case needs two signs.
     let is_own_state = String::from_utf8_lossy(&state).contains("\"crc32c\"");
     let is_foreign_state = state.starts_with(b"{") && !is_own_state;
-    Ok(
-        root.has(CLEANER_CHECKPOINT) && !is_own_state
-            || is_foreign_state && !root.has(SYNCED_MARKS),
-    )
+    Ok(root.has(CLEANER_CHECKPOINT) && !is_own_state
+        || is_foreign_state && !root.has(FLUSHED_OFFSETS_FILE))
 }
 
 /// Kafka's files in a log directory. Anything else there is left alone.

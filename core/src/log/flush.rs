@@ -103,7 +103,7 @@ impl Log {
     /// Returns the highest flushed offset that may be checkpointed: the records below it and their epochs are durable, and no
     /// removed one can reappear.
     #[must_use]
-    pub fn synced_mark(&self) -> Offset {
+    pub fn flushed_checkpoint(&self) -> Offset {
         self.durability()
             .limit_checkpoint(self.epochs().limit_checkpoint(self.flushed_end()))
     }

@@ -16,7 +16,7 @@ pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// Name of the checkpoint of recovery points.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
 /// Name of the flushed offset checkpoint; Kafka has none.
-pub const SYNCED_MARKS: &str = "synced-marks";
+pub const FLUSHED_OFFSETS_FILE: &str = "synced-marks";
 /// Name of the journal; Kafka has none.
 pub const JOURNAL: &str = "journal";
 /// Name of the checkpoint of log starts.

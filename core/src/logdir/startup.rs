@@ -34,7 +34,7 @@ const NAMES: [&str; 7] = [
     files::RECOVERY_POINT,
     files::LOG_START,
     files::HIGH_WATERMARK,
-    files::SYNCED_MARKS,
+    files::FLUSHED_OFFSETS_FILE,
     IDENTITY_BACKUP,
 ];
 
@@ -52,7 +52,7 @@ pub struct Found {
     /// Raw checkpoint of high watermarks.
     pub high_watermarks: Option<Bytes>,
     /// Raw checkpoint of flushed offsets.
-    pub synced_marks: Option<Bytes>,
+    pub flushed_offsets_file: Option<Bytes>,
     /// Everything in the directory, in the order of names.
     pub entries: Vec<DirEntry>,
 }
@@ -264,7 +264,7 @@ impl Startup {
             recovery_points,
             log_starts,
             high_watermarks,
-            synced_marks,
+            flushed_offsets_file,
             backup,
         ] = *std::mem::take(contents);
         self.backup = backup.as_deref().and_then(identity_backup::parse);
@@ -280,7 +280,7 @@ impl Startup {
         self.found.recovery_points = recovery_points;
         self.found.log_starts = log_starts;
         self.found.high_watermarks = high_watermarks;
-        self.found.synced_marks = synced_marks;
+        self.found.flushed_offsets_file = flushed_offsets_file;
         self.found.clean = marker.as_deref().and_then(files::parse_clean_shutdown);
         Ok(self.probe_from(storage, 0))
     }

@@ -146,7 +146,7 @@ impl Fetcher {
                 self.send(host, client, node, &needs, bytes_max);
             }
         }
-        self.maybe_ask_for_offsets(host, link);
+        self.maybe_request_offsets(host, link);
         self.throttled.values().copied().min()
     }
 
@@ -220,7 +220,7 @@ impl Fetcher {
         (needs, unwritten)
     }
 
-    fn maybe_ask_for_offsets(&mut self, host: &mut Host<'_, '_>, link: &LinkV1) {
+    fn maybe_request_offsets(&mut self, host: &mut Host<'_, '_>, link: &LinkV1) {
         let pause_ms = host.shared.sync_interval_ms.min(OFFSETS_POLL_MS);
         if self.offsets_poll.is_due(host.now(), pause_ms)
             && self.feeds().any(Feed::holds_deletion)

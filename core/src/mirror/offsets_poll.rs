@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     /// Asks at a second, and returns the second after which the response proves the offsets were read.
-    fn ask(
+    fn request(
         poll: &mut OffsetsPoll,
         second: u64,
         syncer: i32,
@@ -87,27 +87,27 @@ mod tests {
     #[test]
     fn only_a_reading_that_begins_after_a_request_passes_it() {
         let poll = &mut OffsetsPoll::default();
-        assert_eq!(ask(poll, 1, 1, 7, 6), None);
-        assert_eq!(ask(poll, 2, 1, 7, 7), None, "7 began before");
-        assert_eq!(ask(poll, 3, 1, 8, 7), None);
-        assert_eq!(ask(poll, 4, 1, 8, 8), Some(2));
-        assert_eq!(ask(poll, 5, 1, 8, 8), None);
-        assert_eq!(ask(poll, 6, 1, 9, 9), Some(5));
+        assert_eq!(request(poll, 1, 1, 7, 6), None);
+        assert_eq!(request(poll, 2, 1, 7, 7), None, "7 began before");
+        assert_eq!(request(poll, 3, 1, 8, 7), None);
+        assert_eq!(request(poll, 4, 1, 8, 8), Some(2));
+        assert_eq!(request(poll, 5, 1, 8, 8), None);
+        assert_eq!(request(poll, 6, 1, 9, 9), Some(5));
     }
 
     #[test]
     fn syncer_that_is_always_reading_still_passes_requests() {
         let poll = &mut OffsetsPoll::default();
-        let responses = [1, 2, 3, 4, 5].map(|step| ask(poll, step, 1, step, step - 1));
+        let responses = [1, 2, 3, 4, 5].map(|step| request(poll, step, 1, step, step - 1));
         assert_eq!(responses, [None, None, Some(1), None, Some(3)]);
     }
 
     #[test]
     fn another_or_a_restarted_syncer_is_asked_anew() {
         let poll = &mut OffsetsPoll::default();
-        assert_eq!(ask(poll, 1, 1, 7, 7), None);
-        assert_eq!(ask(poll, 2, 2, 90, 90), None, "90 may be older");
-        assert_eq!(ask(poll, 3, 2, 1, 0), None);
-        assert_eq!(ask(poll, 4, 2, 2, 2), Some(3));
+        assert_eq!(request(poll, 1, 1, 7, 7), None);
+        assert_eq!(request(poll, 2, 2, 90, 90), None, "90 may be older");
+        assert_eq!(request(poll, 3, 2, 1, 0), None);
+        assert_eq!(request(poll, 4, 2, 2, 2), Some(3));
     }
 }

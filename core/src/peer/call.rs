@@ -44,7 +44,7 @@ pub struct Call {
     /// The timeout, counted from when the call is submitted.
     pub timeout_ms: u64,
     /// The maximum response size, including the header.
-    pub answer_bytes_max: usize,
+    pub response_bytes_max: usize,
 }
 
 /// Why a call got no response.

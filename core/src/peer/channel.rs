@@ -5,7 +5,7 @@ use std::{collections::VecDeque, mem};
 use bytes::Bytes;
 
 use super::{Call, CallError, CallId};
-use crate::{client::Address, ids::ConnectionId, protocol::split_answer, time::Instant};
+use crate::{client::Address, ids::ConnectionId, protocol::split_response, time::Instant};
 
 #[derive(Clone, Debug)]
 pub(super) struct Waiting {
@@ -20,7 +20,7 @@ pub(super) struct Sent {
     pub(super) api: (i16, i16),
     pub(super) correlation_id: i32,
     pub(super) deadline: Instant,
-    pub(super) answer_bytes_max: usize,
+    pub(super) response_bytes_max: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,10 +105,10 @@ impl PeerChannel {
     /// Completes the oldest in-flight call if `frame` is a valid response to it, and returns the body.
     pub(super) fn complete_call(&mut self, frame: &Bytes) -> Option<(CallId, Bytes)> {
         let oldest = self.sent.front()?;
-        if frame.len() > oldest.answer_bytes_max {
+        if frame.len() > oldest.response_bytes_max {
             return None;
         }
-        let (correlation_id, body) = split_answer(oldest.api, frame).ok()?;
+        let (correlation_id, body) = split_response(oldest.api, frame).ok()?;
         if correlation_id != oldest.correlation_id {
             return None;
         }

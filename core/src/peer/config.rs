@@ -21,7 +21,7 @@ pub struct LaneConfig {
     /// The most bytes of bodies that wait to be sent.
     pub waiting_bytes_max: usize,
     /// The maximum response size on this lane.
-    pub answer_bytes_max: usize,
+    pub response_bytes_max: usize,
 }
 
 impl LaneConfig {
@@ -32,7 +32,7 @@ impl LaneConfig {
         in_flight_max: 5,
         waiting_max: 64,
         waiting_bytes_max: 16 << 20,
-        answer_bytes_max: 16 << 20,
+        response_bytes_max: 16 << 20,
     };
 }
 
@@ -68,7 +68,7 @@ impl PeerConfig {
             },
             // The first batch of a Fetch response is whole, and only its leader knows how large it let that be.
             replication: LaneConfig {
-                answer_bytes_max: i32::MAX as usize,
+                response_bytes_max: i32::MAX as usize,
                 ..lane
             },
             controller: lane,

@@ -88,7 +88,7 @@ impl<L: Copy + Ord> Peers<L> {
         }
     }
 
-    /// Submits a request; [`Self::poll_answer`] returns its result exactly once.
+    /// Submits a request; [`Self::poll_result`] returns its result exactly once.
     pub fn call(&mut self, now: Instant, node: NodeId, lane: L, id: CallId, call: Call) {
         let key = (node, lane);
         let limits = self.limits(lane);
@@ -194,7 +194,7 @@ impl<L: Copy + Ord> Peers<L> {
     }
 
     /// Returns the next completed call.
-    pub fn poll_answer(&mut self) -> Option<CallResult> {
+    pub fn poll_result(&mut self) -> Option<CallResult> {
         self.results.pop_front()
     }
 
@@ -207,7 +207,7 @@ impl<L: Copy + Ord> Peers<L> {
 
     /// Returns the number of queued and in-flight calls to a node on a lane.
     #[must_use]
-    pub fn unanswered(&self, node: NodeId, lane: L) -> usize {
+    pub fn pending(&self, node: NodeId, lane: L) -> usize {
         self.channels
             .get(&(node, lane))
             .map_or(0, |channel| channel.in_flight() + channel.waiting().0)
@@ -246,7 +246,7 @@ impl<L: Copy + Ord> Peers<L> {
                 connection,
                 host: channel.address.host.to_string(),
                 port: channel.address.port,
-                frame_bytes_max: limits.answer_bytes_max,
+                frame_bytes_max: limits.response_bytes_max,
             });
         }
         while let Some(channel) = self.channels.get_mut(&key)
@@ -264,7 +264,7 @@ impl<L: Copy + Ord> Peers<L> {
                         api,
                         correlation_id,
                         deadline,
-                        answer_bytes_max: call.answer_bytes_max.min(limits.answer_bytes_max),
+                        response_bytes_max: call.response_bytes_max.min(limits.response_bytes_max),
                     });
                     self.outputs
                         .push_back(PeerOutput::Send { connection, frame });

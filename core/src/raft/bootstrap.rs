@@ -39,11 +39,11 @@ impl Raft {
         self.bootstrap.begin(awaits_identity);
         self.log.hold_flushed_offset();
         if awaits_identity {
-            self.outbox.emit(RaftEvent::Founding);
+            self.outbox.emit(RaftEvent::Bootstrapping);
         }
     }
 
-    /// Reports that the identity requested by [`RaftEvent::Founding`] is durable.
+    /// Reports that the identity requested by [`RaftEvent::Bootstrapping`] is durable.
     pub fn identity_written(&mut self, cx: &mut RaftContext<'_>) {
         self.bootstrap.on_identity_written();
         self.maybe_finish_bootstrap(cx);

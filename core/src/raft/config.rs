@@ -55,7 +55,7 @@ pub struct RaftConfig {
     /// immediately and its host appends them.
     pub bootstrap_records: Vec<Bytes>,
     /// The identity was generated in this start and is not on disk yet. A sole voter requests the write with
-    /// [`RaftEvent::Founding`](super::RaftEvent::Founding), and rejects a directory that was already in use.
+    /// [`RaftEvent::Bootstrapping`](super::RaftEvent::Bootstrapping), and rejects a directory that was already in use.
     pub is_new_identity: bool,
     /// The metadata log's entry in `recovery-point-offset-checkpoint`, or 0. Corruption below it is never treated as a torn tail.
     pub recovery_point: i64,

@@ -30,7 +30,7 @@ pub enum RaftEvent {
     },
     /// A sole voter is bootstrapping a cluster in an empty directory. The host must persist the new identity and then call
     /// [`Raft::identity_written`](super::Raft::identity_written). Nothing is committed before that.
-    Founding,
+    Bootstrapping,
     /// This replica is the leader and has emitted all previously committed records. The host may append.
     BecameLeader {
         /// The new leader epoch.

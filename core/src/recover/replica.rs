@@ -71,7 +71,7 @@ impl ReplicaPlan {
         let mut flushed_offsets = FlushedOffsets::new(Owner::NOBODY, &root());
         flushed_offsets.load(&directory::read(
             perform,
-            &root().join(files::SYNCED_MARKS),
+            &root().join(files::FLUSHED_OFFSETS_FILE),
         )?);
         let mut recovery_points = Checkpoint::read(perform, files::RECOVERY_POINT)?;
         let mut log_starts = Checkpoint::read(perform, files::LOG_START)?;
@@ -109,7 +109,7 @@ impl ReplicaPlan {
         flushed_offsets.lower(topic_id, name.partition, keep);
         changes.extend([
             FileChange::Replace(
-                root().join(files::SYNCED_MARKS),
+                root().join(files::FLUSHED_OFFSETS_FILE),
                 flushed_offsets.to_bytes().into(),
             ),
             recovery_points.change(),
@@ -212,7 +212,7 @@ impl Scan<'_> {
             }
             for event in cx.events.drain(..) {
                 match event {
-                    LogEvent::Notice(Event::TailCut { file, at, .. }) => {
+                    LogEvent::Notice(Event::TailTruncated { file, at, .. }) => {
                         self.truncation = Some((file, at))
                     }
                     LogEvent::Opened { start, end, .. } => {

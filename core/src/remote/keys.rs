@@ -28,7 +28,7 @@ pub(crate) struct ObjectName {
 
 /// An object that shows who uses the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Mark {
+pub(crate) enum Marker {
     /// The marker of a broker, with its epoch.
     Broker(NodeId, i64),
     Claim(StoreClaimV1),
@@ -107,34 +107,34 @@ impl Keys {
         format!("segments/{}/", self.cluster)
     }
 
-    pub(crate) fn marks(&self) -> String {
+    pub(crate) fn markers(&self) -> String {
         format!("clusters/{}/", self.cluster)
     }
 
-    pub(crate) fn mark(&self, mark: Mark) -> String {
-        match mark {
-            Mark::Broker(id, epoch) => format!("{}broker-{id}-{epoch}", self.marks()),
-            Mark::Claim(it) => format!(
+    pub(crate) fn marker(&self, marker: Marker) -> String {
+        match marker {
+            Marker::Broker(id, epoch) => format!("{}broker-{id}-{epoch}", self.markers()),
+            Marker::Claim(it) => format!(
                 "{}claim-{:020}-{:016x}",
-                self.marks(),
+                self.markers(),
                 it.sequence,
                 it.token
             ),
         }
     }
 
-    /// Returns `None` for a key that [`Self::mark`] did not make.
-    pub(crate) fn parse_mark(&self, key: &str) -> Option<Mark> {
+    /// Returns `None` for a key that [`Self::marker`] did not make.
+    pub(crate) fn parse_marker(&self, key: &str) -> Option<Marker> {
         let (kind, fields) = key.rsplit_once('/')?.1.split_once('-')?;
         let (first, second) = fields.split_once('-')?;
-        let mark = match kind {
-            "broker" => Mark::Broker(NodeId(first.parse().ok()?), second.parse().ok()?),
-            _ => Mark::Claim(StoreClaimV1 {
+        let marker = match kind {
+            "broker" => Marker::Broker(NodeId(first.parse().ok()?), second.parse().ok()?),
+            _ => Marker::Claim(StoreClaimV1 {
                 sequence: first.parse::<u64>().ok()?.min(u64::MAX - 2),
                 token: u64::from_str_radix(second, 16).ok()?,
             }),
         };
-        (self.mark(mark) == key).then_some(mark)
+        (self.marker(marker) == key).then_some(marker)
     }
 
     pub(crate) fn pointer(&self, pointer: RestorePointer, other: &Self) -> String {
@@ -143,7 +143,7 @@ impl Keys {
             RestorePointer::Reader => "reader",
             RestorePointer::Gaps => "gaps",
         };
-        format!("{}{kind}-{}", self.marks(), other.cluster)
+        format!("{}{kind}-{}", self.markers(), other.cluster)
     }
 
     /// Returns the other cluster.

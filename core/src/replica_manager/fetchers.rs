@@ -74,7 +74,7 @@ impl ReplicaManager {
             version: wire::LIST_OFFSETS,
             body: encode_body(wire::LIST_OFFSETS, &request).ok()?,
             timeout_ms: socket_timeout_ms(cluster),
-            answer_bytes_max: LIST_OFFSETS_RESPONSE_BYTES_MAX,
+            response_bytes_max: LIST_OFFSETS_RESPONSE_BYTES_MAX,
         })
     }
 
@@ -98,13 +98,13 @@ impl ReplicaManager {
                     return fetcher.on_failed(now, number);
                 };
                 let removals = wire::removals(&response);
-                for delivery in fetcher.on_fetched(now, number, wire::fetch_answer(response)) {
+                for delivery in fetcher.on_fetched(now, number, wire::fetch_response(response)) {
                     if !self.admits(env, &delivery, &removals) {
                         continue;
                     }
                     self.partitions
                         .with(&mut env.io, delivery.slot, |partition, log, effects| {
-                            partition.on_fetched(log, &delivery.sent, &delivery.answer, effects);
+                            partition.on_fetched(log, &delivery.sent, &delivery.response, effects);
                         });
                     if let Some(partition) = self.partitions.get(delivery.slot) {
                         self.throttle.on_fetched(env, partition, &delivery);
@@ -166,12 +166,12 @@ impl ReplicaManager {
         let Some(response) = response else {
             return self.isr_proposals.on_failed(now, number);
         };
-        let altered = wire::alter_answer(&response);
+        let altered = wire::alter_response(&response);
         let altered = altered.as_deref().map_err(|error| *error);
-        for settled in self.isr_proposals.on_answer(now, number, altered) {
+        for settled in self.isr_proposals.on_response(now, number, altered) {
             self.partitions
                 .with(&mut env.io, settled.slot, |partition, log, effects| {
-                    partition.on_isr_answer(log, settled, effects);
+                    partition.on_isr_response(log, settled, effects);
                 });
         }
     }
@@ -187,7 +187,7 @@ fn fetch(cluster: &Cluster, request: &ReplicaFetchRequest) -> Option<Call> {
             .max_wait_ms
             .saturating_add(socket_timeout_ms(cluster)),
         // The first batch is whole, whatever its size.
-        answer_bytes_max: usize::MAX,
+        response_bytes_max: usize::MAX,
     })
 }
 
@@ -197,7 +197,7 @@ fn listed_offset(body: Option<Bytes>) -> Result<(Offset, Bytes), ErrorCode> {
         .ok_or(ErrorCode::NetworkException)
         .and_then(|response| {
             let ProducerState(producers) = response.payload().unwrap_or_default();
-            Ok((wire::offset_answer(&response)?, producers))
+            Ok((wire::offset_response(&response)?, producers))
         })
 }
 
@@ -211,7 +211,7 @@ fn follower(cluster: &Cluster) -> Option<Follower> {
         broker_epoch: cluster.broker_epoch()?,
         directory: cluster.directory(),
         partition_bytes_max: cluster.settings.replica_fetch_max_bytes,
-        answer_bytes_max: cluster.settings.replica_fetch_response_max_bytes,
-        answer_bytes_min: cluster.settings.replica_fetch_min_bytes,
+        response_bytes_max: cluster.settings.replica_fetch_response_max_bytes,
+        response_bytes_min: cluster.settings.replica_fetch_min_bytes,
     })
 }

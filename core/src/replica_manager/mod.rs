@@ -351,7 +351,7 @@ impl ReplicaManager {
                     self.fetchers.unfollow(slot);
                     self.logs.cancel_truncation(slot);
                 }
-                PartitionAction::Ask => self.fetchers.wake(slot),
+                PartitionAction::WakeFetcher => self.fetchers.wake(slot),
                 PartitionAction::ProposeIsr(proposal) => {
                     self.isr_proposals.submit(slot, partition, proposal);
                 }

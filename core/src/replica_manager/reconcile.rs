@@ -226,9 +226,9 @@ impl ReplicaManager {
         let replica = self.partitions.get(slot).expect("the replica exists");
         let (partition, topic_id) = (replica.name().clone(), Some(replica.topic_id()));
         let directory = self.remove_replica(env, slot, "stray");
-        env.emit(Event::FolderPutAside {
+        env.emit(Event::DirectorySetAside {
             partition,
-            folder: directory,
+            directory,
             topic_id,
         });
     }

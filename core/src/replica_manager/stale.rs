@@ -65,7 +65,7 @@ impl ReplicaManager {
         // This replica has every committed record, so the leader's offset dates from before an unclean election.
         let is_electable =
             committed.isr.contains(&self.node_id) || committed.elr.contains(&self.node_id);
-        if is_electable && delivery.sent.offset >= delivery.answer.high_watermark {
+        if is_electable && delivery.sent.offset >= delivery.response.high_watermark {
             return true;
         }
         let is_stored = env.cluster().image().supports(Capability::RemovalOffset);

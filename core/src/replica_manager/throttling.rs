@@ -30,8 +30,8 @@ impl FetchThrottle {
         self.forget(delivery.slot);
         if let Some(limit) = limit(env, partition) {
             self.throttle
-                .charge(env.io.now.instant, limit, delivery.answer.records.len());
-            if partition.log().end() < delivery.answer.high_watermark {
+                .charge(env.io.now.instant, limit, delivery.response.records.len());
+            if partition.log().end() < delivery.response.high_watermark {
                 self.lagging.insert(delivery.slot);
             }
         }

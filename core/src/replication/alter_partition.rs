@@ -57,7 +57,7 @@ pub struct SettledProposal {
     /// The proposal that this result belongs to.
     pub id: ProposalId,
     /// Whether the change was applied.
-    pub answer: IsrResponse,
+    pub response: IsrResponse,
     /// The controller's error code.
     pub error: ErrorCode,
 }
@@ -146,7 +146,7 @@ impl IsrProposals {
     }
 
     /// Handles a response: a top-level error or per-partition results. Unresolved proposals are retried.
-    pub fn on_answer(
+    pub fn on_response(
         &mut self,
         now: Instant,
         number: u64,
@@ -170,7 +170,7 @@ impl IsrProposals {
             settled.push(SettledProposal {
                 slot,
                 id,
-                answer: response,
+                response,
                 error: altered.error,
             });
         }
@@ -270,7 +270,7 @@ mod tests {
             proposal,
         );
         let call = proposals.poll(now, NodeId(1), 1).unwrap();
-        proposals.on_answer(now, call.number, Err(ErrorCode::NotController));
+        proposals.on_response(now, call.number, Err(ErrorCode::NotController));
         assert!(proposals.poll(now, NodeId(1), 1).is_none());
         let later = now.plus_millis(RETRY_PAUSE_MS);
         assert!(proposals.poll(later, NodeId(1), 1).is_some());

@@ -83,7 +83,7 @@ pub struct Delivery {
     /// The position that was sent.
     pub sent: FetchPosition,
     /// The leader's response for this partition.
-    pub answer: FetchedPartition,
+    pub response: FetchedPartition,
 }
 
 const INITIAL_EPOCH: i32 = 0;
@@ -209,7 +209,7 @@ impl Fetcher {
             };
             let readiness = readiness(slot);
             self.set_readiness(slot, partition, readiness);
-            if let Readiness::Ask(query) = readiness
+            if let Readiness::Query(query) = readiness
                 && let Some(offset_request) = self.offset_request(slot, partition, query)
             {
                 return Some(FetcherRequest::Offset(offset_request));
@@ -229,7 +229,7 @@ impl Fetcher {
                 self.ready.remove(&partition);
                 self.soon.insert(slot);
             }
-            Readiness::Ask(_) | Readiness::Later => {
+            Readiness::Query(_) | Readiness::Later => {
                 self.ready.remove(&partition);
             }
         }
@@ -309,7 +309,7 @@ impl Fetcher {
             match self.ready.get(&partition) {
                 Some(position) => {
                     let known = self.sent.insert(partition, *position);
-                    if known.is_none_or(|known| !known.asks_the_same(position)) {
+                    if known.is_none_or(|known| !known.requests_the_same(position)) {
                         wanted.push(want((&partition, position)));
                     }
                 }
@@ -357,7 +357,7 @@ impl Fetcher {
             Some(Delivery {
                 slot: *self.slots.get(&partition)?,
                 sent: *self.sent.get(&partition)?,
-                answer: response,
+                response,
             })
         });
         deliveries.collect()

@@ -40,7 +40,7 @@ pub struct FetchPosition {
 impl FetchPosition {
     /// Returns whether two positions are equal apart from the high watermark.
     #[must_use]
-    pub fn asks_the_same(&self, other: &Self) -> bool {
+    pub fn requests_the_same(&self, other: &Self) -> bool {
         Self {
             high_watermark: 0,
             ..*self
@@ -75,7 +75,7 @@ pub enum Readiness {
     /// A Fetch from this position.
     Fetch(FetchPosition),
     /// A ListOffsets request.
-    Ask(LeaderOffsetQuery),
+    Query(LeaderOffsetQuery),
     /// None until a write, group commit or truncation in progress ends.
     Soon,
     /// None for now: the replica is not a follower, or is backing off.
@@ -85,7 +85,7 @@ pub enum Readiness {
 impl Readiness {
     fn is_same_request(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Fetch(one), Self::Fetch(other)) => one.asks_the_same(other),
+            (Self::Fetch(one), Self::Fetch(other)) => one.requests_the_same(other),
             _ => self == other,
         }
     }
@@ -216,7 +216,7 @@ impl Following {
             return Readiness::Later;
         }
         let query = |which| {
-            Readiness::Ask(LeaderOffsetQuery {
+            Readiness::Query(LeaderOffsetQuery {
                 leader_epoch: self.epoch,
                 which,
             })

@@ -17,7 +17,7 @@ pub struct TopicSettings {
     /// The limits for validating produced batches.
     pub produce_rules: ProduceRules,
     /// The flush policy.
-    pub rule: FlushPolicy,
+    pub flush_policy: FlushPolicy,
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,
 }
@@ -32,7 +32,7 @@ impl From<&LogConfig> for TopicSettings {
         Self {
             log: Arc::new(config.clone()),
             produce_rules: produce_rules(config),
-            rule: flush_policy,
+            flush_policy,
             min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
         }
     }

@@ -44,9 +44,9 @@ pub struct Follower {
     /// `replica.fetch.max.bytes`.
     pub partition_bytes_max: i32,
     /// `replica.fetch.response.max.bytes`.
-    pub answer_bytes_max: i32,
+    pub response_bytes_max: i32,
     /// `replica.fetch.min.bytes`.
-    pub answer_bytes_min: i32,
+    pub response_bytes_min: i32,
 }
 
 /// Builds a Fetch request.
@@ -92,8 +92,8 @@ pub fn fetch_request(follower: &Follower, request: &ReplicaFetchRequest) -> Fetc
     FetchRequestData::default()
         .with_replica_state(replica)
         .with_max_wait_ms(i32::try_from(request.max_wait_ms).unwrap_or(i32::MAX))
-        .with_min_bytes(follower.answer_bytes_min)
-        .with_max_bytes(follower.answer_bytes_max)
+        .with_min_bytes(follower.response_bytes_min)
+        .with_max_bytes(follower.response_bytes_max)
         .with_session_id(request.session_id)
         .with_session_epoch(request.session_epoch)
         .with_topics(topics.collect())
@@ -102,7 +102,7 @@ pub fn fetch_request(follower: &Follower, request: &ReplicaFetchRequest) -> Fetc
 
 /// Converts a Fetch response.
 #[must_use]
-pub fn fetch_answer(response: FetchResponseData) -> ReplicaFetchResponse {
+pub fn fetch_response(response: FetchResponseData) -> ReplicaFetchResponse {
     let mut partitions = Vec::new();
     for topic in response.responses {
         let topic_id = Uuid::from(topic.topic_id);
@@ -192,7 +192,7 @@ pub fn offset_request(
 ///
 /// # Errors
 /// The leader's error code.
-pub fn offset_answer(response: &ListOffsetsResponseData) -> Result<Offset, ErrorCode> {
+pub fn offset_response(response: &ListOffsetsResponseData) -> Result<Offset, ErrorCode> {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let partition = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
     match code(partition.error_code) {
@@ -241,7 +241,7 @@ pub fn alter_request(
 ///
 /// # Errors
 /// The top-level error code.
-pub fn alter_answer(
+pub fn alter_response(
     response: &AlterPartitionResponseData,
 ) -> Result<Vec<PartitionAltered>, ErrorCode> {
     let whole = code(response.error_code);

@@ -50,10 +50,13 @@ pub const CHECKS: &[(&str, Check)] = &[
         "folder_is_created_once_under_an_existing_parent",
         folder_is_created_once_under_an_existing_parent,
     ),
-    ("missing_folder_is_not_listed", missing_folder_is_not_listed),
+    (
+        "missing_folder_is_not_listed",
+        missing_directory_is_not_listed,
+    ),
     (
         "listing_tells_files_from_folders",
-        listing_tells_files_from_folders,
+        listing_tells_files_from_directories,
     ),
     ("renamed_file_stays_bound", renamed_file_stays_bound),
     (
@@ -86,7 +89,7 @@ pub const CHECKS: &[(&str, Check)] = &[
         "sync_does_not_hold_back_what_follows",
         sync_does_not_hold_back_what_follows,
     ),
-    ("sync_finds_a_moved_folder", sync_finds_a_moved_folder),
+    ("sync_finds_a_moved_folder", sync_finds_a_moved_directory),
     (
         "operations_on_one_file_keep_their_order",
         operations_on_one_file_keep_their_order,
@@ -326,13 +329,13 @@ fn folder_is_created_once_under_an_existing_parent(host: &mut dyn Host) {
     bench.fails(FileOp::CreateDir { dir: orphan }, FaultKind::NotFound);
 }
 
-fn missing_folder_is_not_listed(host: &mut dyn Host) {
+fn missing_directory_is_not_listed(host: &mut dyn Host) {
     let mut bench = Harness::new(host);
     let dir = root().join("nowhere");
     bench.fails(FileOp::List { dir }, FaultKind::NotFound);
 }
 
-fn listing_tells_files_from_folders(host: &mut dyn Host) {
+fn listing_tells_files_from_directories(host: &mut dyn Host) {
     let mut bench = Harness::new(host);
     let dir = root().join("orders-0");
     bench.done(FileOp::CreateDir { dir: dir.clone() });
@@ -481,7 +484,7 @@ fn sync_does_not_hold_back_what_follows(host: &mut dyn Host) {
 }
 
 /// A directory may be renamed or removed while its sync is in flight.
-fn sync_finds_a_moved_folder(host: &mut dyn Host) {
+fn sync_finds_a_moved_directory(host: &mut dyn Host) {
     let mut bench = Harness::new(host);
     let (from, to) = (root().join("orders-0"), root().join("orders-0.deleted"));
     bench.done(FileOp::CreateDir { dir: from.clone() });

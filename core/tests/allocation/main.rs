@@ -144,7 +144,7 @@ fn bombs(worst: &mut usize) {
     for codec in codecs {
         let bomb = compress(Compression::of(codec), &zeros).expect("zeros can be packed");
         let whole = [bomb.clone()];
-        let damaged = (0..48).flat_map(|at| {
+        let corrupted = (0..48).flat_map(|at| {
             let bomb = &bomb;
             [0x00, 0x7f, 0x80, 0xff].map(|byte| {
                 let mut bomb = bomb.clone();
@@ -152,7 +152,7 @@ fn bombs(worst: &mut usize) {
                 bomb
             })
         });
-        for bomb in whole.into_iter().chain(damaged) {
+        for bomb in whole.into_iter().chain(corrupted) {
             let bytes = allocated(|| {
                 let decompressed = decompress(codec, &bomb, DECOMPRESSED_MAX);
                 let size = decompressed.map_or(0, |bytes| bytes.len());
@@ -212,7 +212,7 @@ fn no_frame_and_no_bomb_makes_a_decoder_allocate_beyond_its_bound() {
     let requested = requests(&mut worst);
     println!("{requested} requests, at most {worst} bytes allocated");
     let mut worst = 0;
-    let answered = responses::<messages::ProduceRequestData>(&mut worst)
+    let responded = responses::<messages::ProduceRequestData>(&mut worst)
         + responses::<messages::FetchRequestData>(&mut worst)
         + responses::<messages::ListOffsetsRequestData>(&mut worst)
         + responses::<messages::MetadataRequestData>(&mut worst)
@@ -234,13 +234,13 @@ fn no_frame_and_no_bomb_makes_a_decoder_allocate_beyond_its_bound() {
         + responses::<messages::FetchSnapshotRequestData>(&mut worst)
         + responses::<messages::BrokerRegistrationRequestData>(&mut worst)
         + responses::<messages::BrokerHeartbeatRequestData>(&mut worst);
-    println!("{answered} answers, at most {worst} bytes allocated");
+    println!("{responded} answers, at most {worst} bytes allocated");
     let mut worst = 0;
     validation();
     bombs(&mut worst);
     println!("bombs: at most {worst} bytes allocated");
     assert!(
-        requested > 100_000 && answered > 100_000,
-        "{requested} {answered}"
+        requested > 100_000 && responded > 100_000,
+        "{requested} {responded}"
     );
 }

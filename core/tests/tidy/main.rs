@@ -81,7 +81,7 @@ fn banned_words_stay_out() {
             }
             let is_machine = ["core/", "sim/"]
                 .iter()
-                .any(|folder| source.name.starts_with(folder));
+                .any(|directory| source.name.starts_with(directory));
             for (word, instead) in BANNED_PARTS.iter().filter(|_| is_machine) {
                 if identifiers(line).any(|identifier| has_part(identifier, word)) {
                     faults.add(&source.name, number, &format!("`{word}`: say {instead}"));
@@ -185,13 +185,15 @@ fn replaceable_crates_stay_behind_their_module() {
             continue;
         }
         for (number, line) in source.code() {
-            for (word, folders) in FENCES {
-                let inside = folders.iter().any(|folder| source.name.starts_with(folder));
+            for (word, directories) in FENCES {
+                let inside = directories
+                    .iter()
+                    .any(|directory| source.name.starts_with(directory));
                 if !inside && line.contains(word) {
                     faults.add(
                         &source.name,
                         number,
-                        &format!("`{word}` belongs to {}", folders.join(", ")),
+                        &format!("`{word}` belongs to {}", directories.join(", ")),
                     );
                 }
             }
@@ -291,10 +293,10 @@ fn book_lists_every_page_and_every_page_exists() {
             if name != "SUMMARY.md" && name.ends_with(".md") && !listed.contains(&name) {
                 faults.add(&page.name, 0, "not in SUMMARY.md: nobody finds it");
             }
-            let folder = Path::new(&page.name).parent().unwrap();
+            let directory = Path::new(&page.name).parent().unwrap();
             for link in links(&page.text).filter(|link| !link.contains("://")) {
                 let file = link.split('#').next().unwrap_or(link);
-                if !file.is_empty() && !workspace().join(folder).join(file).exists() {
+                if !file.is_empty() && !workspace().join(directory).join(file).exists() {
                     faults.add(
                         &page.name,
                         0,

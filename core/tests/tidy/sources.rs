@@ -67,8 +67,8 @@ pub(crate) fn sources() -> &'static [Source] {
     })
 }
 
-fn gather(folder: &Path, prefix: &str, found: &mut Vec<Source>) {
-    for entry in fs::read_dir(folder).expect("a folder of the workspace can be listed") {
+fn gather(directory: &Path, prefix: &str, found: &mut Vec<Source>) {
+    for entry in fs::read_dir(directory).expect("a folder of the workspace can be listed") {
         let entry = entry.expect("a folder of the workspace can be listed");
         let name = entry.file_name().into_string().expect("names are text");
         let path = entry.path();

@@ -193,8 +193,8 @@ impl Story {
             self.events.push((*at, text));
             self.setbacks.push(*at);
         }
-        let refusals = evidence.faults.iter().filter(|it| it.refused.contains(&id));
-        self.setbacks.extend(refusals.map(|it| it.time.start));
+        let rejections = evidence.faults.iter().filter(|it| it.refused.contains(&id));
+        self.setbacks.extend(rejections.map(|it| it.time.start));
     }
 
     /// Adds the end of each process that had fetched a record, unless that was well after its commit.

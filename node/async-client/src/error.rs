@@ -54,10 +54,10 @@ impl Error {
             | Self::Aborted(TransactionError::Request(RequestError::Rejected(error))) => {
                 Some(error.code)
             }
-            Self::NotWritten(Failure::Refused(code) | Failure::NoSuchPartition(code))
-            | Self::MaybeWritten(Failure::Refused(code))
-            | Self::Aborted(TransactionError::Delivery(Failure::Refused(code)))
-            | Self::Unreadable(_, ConsumeFault::Refused(code)) => Some(*code),
+            Self::NotWritten(Failure::Rejected(code) | Failure::NoSuchPartition(code))
+            | Self::MaybeWritten(Failure::Rejected(code))
+            | Self::Aborted(TransactionError::Delivery(Failure::Rejected(code)))
+            | Self::Unreadable(_, ConsumeFault::Rejected(code)) => Some(*code),
             _ => None,
         }
     }

@@ -223,9 +223,9 @@ fn partial_log_stops_the_import_until_its_loss_is_allowed() {
         ),
     ];
 
-    for (damage, expected, kept) in cases {
+    for (corruption, expected, kept) in cases {
         let volume = Volume::new();
-        damage(&volume);
+        corruption(&volume);
         volume.refuses(&[expected, "--allow missing-records"]);
 
         let (report, node) = volume.import("--allow missing-records");

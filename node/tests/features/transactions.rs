@@ -84,7 +84,7 @@ async fn only_committed_transactions_are_visible(allow_v2: bool) {
     old.write("first", 2).await;
     assert_eq!(old.commit().await, TransactionEvent::Committed);
     old.write(&"x".repeat(1_000), 3).await;
-    let cause = TransactionError::Delivery(Failure::Refused(ErrorCode::MessageTooLarge));
+    let cause = TransactionError::Delivery(Failure::Rejected(ErrorCode::MessageTooLarge));
     assert_eq!(old.commit().await, TransactionEvent::Aborted(Some(cause)));
     old.write("open", 4).await;
     broker.ok("produce -t t", b"plain\n");

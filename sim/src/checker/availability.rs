@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use seedlog_core::ids::NodeId;
 
 use super::{Checker, Seen, Verdict};
-use crate::{history::Place, model::ReferenceModel, time::SimTime};
+use crate::{history::PartitionRef, model::ReferenceModel, time::SimTime};
 
 const SAMPLE_MS: u64 = 500;
 /// Covers the election of a controller, which restarts all broker sessions, and reconnect backoffs.
@@ -14,7 +14,7 @@ const FAILOVER_MS: u64 = 15_000;
 #[derive(Debug, Default)]
 pub(super) struct Availability {
     next_sample: SimTime,
-    leaderless_since: BTreeMap<Place, SimTime>,
+    leaderless_since: BTreeMap<PartitionRef, SimTime>,
 }
 
 impl Checker for Availability {
@@ -38,31 +38,34 @@ impl Checker for Availability {
             .of(0)
             .millis("broker.session.timeout.ms", 9_000)
             + FAILOVER_MS;
-        for place in model
-            .places()
+        for partition_ref in model
+            .partition_table()
             .all()
-            .filter(|place| model.promise(*place).copies > 1)
+            .filter(|partition_ref| model.guarantee(*partition_ref).replication_factor > 1)
         {
-            let replicas = model.copies(place);
-            let elected = model.committed_state(place).map(|state| state.leader);
-            let is_led = live().any(|node| leads(model, node, place, elected));
+            let replicas = model.replicas(partition_ref);
+            let elected = model
+                .committed_state(partition_ref)
+                .map(|state| state.leader);
+            let is_led = live().any(|node| leads(model, node, partition_ref, elected));
             // A topic whose creation was rejected has no replicas.
-            if is_led || replicas.is_empty() || !model.must_have_leader(place) {
-                self.leaderless_since.remove(&place);
+            if is_led || replicas.is_empty() || !model.must_have_leader(partition_ref) {
+                self.leaderless_since.remove(&partition_ref);
                 continue;
             }
-            let since = healthy_since.max(*self.leaderless_since.entry(place).or_insert(now));
+            let since =
+                healthy_since.max(*self.leaderless_since.entry(partition_ref).or_insert(now));
             if since.plus_millis(bound_ms) < now {
                 let ends: Vec<_> = live()
-                    .filter_map(|node| Some((node + 1, model.log_end(node, place)?)))
+                    .filter_map(|node| Some((node + 1, model.log_end(node, partition_ref)?)))
                     .collect();
                 return verdict.fail(
                     "a partition with enough intact live replicas gets a leader",
                     format!(
                         "{} has none since {since}; it is committed up to {}, and (live broker, log end) is {ends:?}; {}",
-                        model.places().partition(place),
-                        model.committed_end(place),
-                        model.describe_holders(place)
+                        model.partition_table().partition(partition_ref),
+                        model.committed_end(partition_ref),
+                        model.describe_holders(partition_ref)
                     ),
                 );
             }
@@ -71,9 +74,14 @@ impl Checker for Availability {
 }
 
 /// A log opens on first use, so an elected leader may not show it yet. ProduceAnswered checks that it then serves.
-fn leads(model: &ReferenceModel, node: usize, place: Place, elected: Option<NodeId>) -> bool {
+fn leads(
+    model: &ReferenceModel,
+    node: usize,
+    partition_ref: PartitionRef,
+    elected: Option<NodeId>,
+) -> bool {
     let is_elected = elected.and_then(|id| model.node(id)) == Some(node);
-    let is_usable = model.health.of(node).is_ready() && !model.is_offline_on(node, place);
-    let replica = model.copies(place).get(&node);
+    let is_usable = model.health.of(node).is_ready() && !model.is_offline_on(node, partition_ref);
+    let replica = model.replicas(partition_ref).get(&node);
     replica.is_some_and(|replica| replica.leads || (!replica.runs && is_elected && is_usable))
 }

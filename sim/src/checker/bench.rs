@@ -14,8 +14,8 @@ use super::{Cause, Checker, Findings, Moment, NodeChange, Phase, Seen, Verdict};
 use crate::{
     batch::{self, SeenRecord, ValueId},
     disk::{Disk, Loss, Survival},
-    history::{Acked, Acks, Note, Outcome, Place, Places, Values, WriteId},
-    model::{self, Guarantee, LogView, METADATA_FOLDER, ReferenceModel},
+    history::{Acked, Acks, Note, Outcome, PartitionRef, PartitionTable, Values, WriteId},
+    model::{self, Guarantee, LogView, METADATA_DIRECTORY, ReferenceModel},
     node::{AssignmentProbe, PartitionProbe, Probe, QuorumProbe},
     random::Streams,
     time::SimTime,
@@ -40,16 +40,17 @@ impl<C: Checker> Bench<C> {
     }
 
     pub(super) fn of(checker: C, guarantee: Guarantee) -> Self {
-        Self::among(checker, guarantee, guarantee.copies)
+        Self::among(checker, guarantee, guarantee.replication_factor)
     }
 
     /// A cluster may have more brokers than the partition has replicas.
     pub(super) fn among(checker: C, guarantee: Guarantee, brokers: usize) -> Self {
         let nodes = (1..).map(NodeId).take(brokers).collect();
-        let places = Places::new(vec![partition()]);
+        let partition_table = PartitionTable::new(vec![partition()]);
         Self {
             checker,
-            model: ReferenceModel::new(places, &[guarantee]).of_nodes(nodes, guarantee.copies),
+            model: ReferenceModel::new(partition_table, &[guarantee])
+                .of_nodes(nodes, guarantee.replication_factor),
             findings: Findings::default(),
             disk: Disk::new(1),
             node: 0,
@@ -65,11 +66,11 @@ impl<C: Checker> Bench<C> {
     }
 
     /// Deletes and recreates the topic; returns the new partition's index.
-    pub(super) fn recreate(&mut self) -> Place {
+    pub(super) fn recreate(&mut self) -> PartitionRef {
         self.name();
-        self.note(Note::DeletionAsked { topic_id: OLD_ID });
-        let place = self.model.admit(&partition(), NEW_ID);
-        place.expect("the name is known")
+        self.note(Note::DeletionRequested { topic_id: OLD_ID });
+        let partition_ref = self.model.admit(&partition(), NEW_ID);
+        partition_ref.expect("the name is known")
     }
 
     /// Switches the current node.
@@ -83,7 +84,7 @@ impl<C: Checker> Bench<C> {
     }
 
     pub(super) fn view(&self) -> LogView {
-        model::view(self.model.places(), &self.disk)
+        model::view(self.model.partition_table(), &self.disk)
     }
 
     pub(super) fn phase(&mut self, phase: Phase) {
@@ -166,13 +167,14 @@ impl<C: Checker> Bench<C> {
     pub(super) fn elect(&mut self, leader: i32, epoch: i32) {
         let (leader, epoch) = (NodeId(leader), Epoch(epoch));
         self.model
-            .elect_uncleanly(self.now, Place(0), leader, epoch);
+            .elect_uncleanly(self.now, PartitionRef(0), leader, epoch);
         self.show(&Probe::default());
     }
 
     /// Returns whether an append at `base` shows that the present node's corrupt replica is repaired.
     pub(super) fn is_repaired_at(&mut self, base: i64) -> bool {
-        self.model.see_repair(self.node, Place(0), base, &self.disk)
+        self.model
+            .see_repair(self.node, PartitionRef(0), base, &self.disk)
     }
 
     /// The present node has submitted the write of the batch at `index` in its log.
@@ -182,7 +184,7 @@ impl<C: Checker> Bench<C> {
         let stored = self.disk.batches(segment)[index];
         let batch = &bytes[stored.at..stored.end];
         self.model
-            .see_append(self.node, Place(0), batch, SimTime::START);
+            .see_append(self.node, PartitionRef(0), batch, SimTime::START);
     }
 
     pub(super) fn upload(&mut self, stored: i64, committed: i64) {
@@ -196,7 +198,7 @@ impl<C: Checker> Bench<C> {
     /// A client deletes the first batch of the present node's log.
     pub(super) fn delete_first_batch(&mut self) {
         self.submit(0);
-        self.model.see_delete_records(Place(0), -1);
+        self.model.see_delete_records(PartitionRef(0), -1);
     }
 
     /// Reports the current node's state after a step.
@@ -267,7 +269,7 @@ impl<C: Checker> Bench<C> {
     pub(super) fn write(&mut self, write: u64, acks: Acks, count: u32) {
         self.note(Note::Invoked {
             write: WriteId(write),
-            place: Place(0),
+            partition_ref: PartitionRef(0),
             acks,
             values: Values {
                 first: ValueId(write),
@@ -291,18 +293,18 @@ impl<C: Checker> Bench<C> {
             append_time: -1,
             log_start: 0,
         });
-        self.caused_note(Note::Answered { write, outcome }, step);
+        self.caused_note(Note::Responded { write, outcome }, step);
     }
 
     pub(super) fn read(&mut self, from: i64, values: &[u64]) {
         let high_watermark = from + i64::try_from(values.len()).unwrap();
         self.note(Note::Polled {
-            place: Place(0),
+            partition_ref: PartitionRef(0),
             from,
             records: records(from, values),
             high_watermark,
             log_start: 0,
-            asked: self.now.as_nanos(),
+            requested: self.now.as_nanos(),
         });
     }
 
@@ -311,7 +313,7 @@ impl<C: Checker> Bench<C> {
         self.phase(Phase::Drain);
         self.read(0, values);
         self.note(Note::Drained {
-            place: Place(0),
+            partition_ref: PartitionRef(0),
             start: 0,
             end: i64::try_from(values.len()).unwrap(),
         });
@@ -348,7 +350,7 @@ pub(super) const NEW_ID: Uuid = Uuid([2; 16]);
 /// Replication factor 3 and min ISR 2.
 pub(super) const REPLICATED: Guarantee = Guarantee {
     durable: false,
-    copies: 3,
+    replication_factor: 3,
     min_isr: 2,
     unclean: false,
 };
@@ -358,7 +360,7 @@ pub(super) fn sound() -> PartitionProbe {
     PartitionProbe {
         partition: partition(),
         topic_id: Uuid::ZERO,
-        place: Some(Place(0)),
+        partition_ref: Some(PartitionRef(0)),
         start: 0,
         end: 10,
         written: 10,
@@ -399,7 +401,7 @@ pub(super) fn log_of_epochs(disk: &mut Disk, batches: &[(i64, i64, i32)]) {
 
 /// Appends batches with leader epochs to the metadata log, durably.
 pub(super) fn metadata(disk: &mut Disk, batches: &[(i64, i64, i32)]) {
-    append(disk, METADATA_FOLDER, batches);
+    append(disk, METADATA_DIRECTORY, batches);
     let mut stream = Streams::new(1).stream("loss");
     disk.lose_power(Survival::Everything, &mut stream);
 }
@@ -415,7 +417,11 @@ pub(super) fn metadata_records(disk: &mut Disk, records: &[Bytes]) -> i64 {
         };
         batch.append(&record).unwrap();
     }
-    write(disk, METADATA_FOLDER, vec![batch.build().unwrap().to_vec()]);
+    write(
+        disk,
+        METADATA_DIRECTORY,
+        vec![batch.build().unwrap().to_vec()],
+    );
     i64::try_from(records.len()).unwrap()
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use seedlog_core::{event::Event, ids::Epoch};
 
 use super::{Checker, Seen, Verdict};
-use crate::{history::Place, model::ReferenceModel, node::PartitionProbe, time::SimTime};
+use crate::{history::PartitionRef, model::ReferenceModel, node::PartitionProbe, time::SimTime};
 
 const SAMPLE_MS: u64 = 250;
 /// Covers fetch and reconnect backoffs.
@@ -31,7 +31,7 @@ enum Wait {
 }
 
 /// Since when each step has been due.
-type Waits = BTreeMap<(Place, Epoch, Wait), SimTime>;
+type Waits = BTreeMap<(PartitionRef, Epoch, Wait), SimTime>;
 
 #[derive(Debug, Default)]
 pub(super) struct BoundedProgress {
@@ -51,10 +51,10 @@ impl Checker for BoundedProgress {
                 node,
                 event: Event::IsrProposed { partition, .. },
             } => {
-                let proposed = model.places().place(partition);
+                let proposed = model.partition_table().partition_ref(partition);
                 let (_, waits) = self.nodes.entry(node).or_default();
-                waits.retain(|(place, _, wait), _| {
-                    Some(*place) != proposed || !matches!(wait, Wait::Shrink(..))
+                waits.retain(|(partition_ref, _, wait), _| {
+                    Some(*partition_ref) != proposed || !matches!(wait, Wait::Shrink(..))
                 });
             }
             _ => {}
@@ -78,9 +78,11 @@ impl BoundedProgress {
         *next = now.plus_millis(SAMPLE_MS);
         let before = std::mem::take(waits);
         for replica in replicas.iter().filter(|replica| !replica.offline) {
-            let Some(place) = replica.place else { continue };
-            for (wait, healthy_since) in due(model, node, place, replica, now) {
-                let key = (place, replica.leader_epoch, wait);
+            let Some(partition_ref) = replica.partition_ref else {
+                continue;
+            };
+            for (wait, healthy_since) in due(model, node, partition_ref, replica, now) {
+                let key = (partition_ref, replica.leader_epoch, wait);
                 let since = before.get(&key).copied().unwrap_or(now);
                 waits.insert(key, since);
                 let since = since.max(healthy_since);
@@ -165,7 +167,7 @@ fn dead_members(model: &ReferenceModel, isr: &[usize]) -> Vec<(Wait, SimTime)> {
 fn due(
     model: &ReferenceModel,
     node: usize,
-    place: Place,
+    partition_ref: PartitionRef,
     replica: &PartitionProbe,
     now: SimTime,
 ) -> Vec<(Wait, SimTime)> {
@@ -179,17 +181,20 @@ fn due(
     if !replica.leads {
         return waits;
     }
-    let linked_since = |other| linked_since(model, (node, other), place, replica);
+    let linked_since = |other| linked_since(model, (node, other), partition_ref, replica);
     let lags = |other: usize, end: i64| {
-        other != node && model.log_end(other, place).is_some_and(|own| own < end)
+        other != node
+            && model
+                .log_end(other, partition_ref)
+                .is_some_and(|own| own < end)
     };
     for (&follower, state) in model
-        .copies(place)
+        .replicas(partition_ref)
         .iter()
         .filter(|(other, _)| lags(**other, replica.written))
     {
         let (since, sets) = (linked_since(follower), &model.replica_sets);
-        if sets.was_added_since(follower, place, replica.partition_epoch) {
+        if sets.was_added_since(follower, partition_ref, replica.partition_epoch) {
             let since = since.max(has_controller_since(model, node));
             waits.push((Wait::ReplicateToNew(follower, state.end), since));
         } else {
@@ -210,7 +215,7 @@ fn due(
             ));
         }
     }
-    let min_isr = model.min_isr(place, health(node).metadata_end).1;
+    let min_isr = model.min_isr(partition_ref, health(node).metadata_end).1;
     let members = || replica.maximal_isr.iter().filter_map(|id| model.node(*id));
     if replica.high_watermark < replica.end
         && isr.len() >= min_isr
@@ -223,7 +228,7 @@ fn due(
         };
         let mut since = members().map(linked_since).max().unwrap_or(SimTime::START);
         if replica.is_isr_changing
-            && model.has_dropped_holder(place, &members().collect::<Vec<_>>())
+            && model.has_dropped_holder(partition_ref, &members().collect::<Vec<_>>())
         {
             since = since.max(has_controller_since(model, node));
         }
@@ -237,17 +242,20 @@ fn due(
 fn linked_since(
     model: &ReferenceModel,
     (node, other): (usize, usize),
-    place: Place,
+    partition_ref: PartitionRef,
     leader: &PartitionProbe,
 ) -> SimTime {
     let health = |node| model.health.of(node);
     let follows = model
-        .copies(place)
+        .replicas(partition_ref)
         .get(&other)
         .is_some_and(|replica| replica.runs && replica.epoch == leader.leader_epoch);
     if other == node {
         health(node).running_since()
-    } else if follows && !model.is_offline_on(other, place) && !model.is_stranded(other, place) {
+    } else if follows
+        && !model.is_offline_on(other, partition_ref)
+        && !model.is_stranded(other, partition_ref)
+    {
         health(node)
             .healthy_since()
             .max(health(other).healthy_since())

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::{Cause, Checker, NodeChange, Seen, Verdict};
 use crate::{
     disk::{Disk, StoredBatch},
-    history::{Acked, Acks, Note, Outcome, Place, WriteId},
+    history::{Acked, Acks, Note, Outcome, PartitionRef, WriteId},
     model::{ReferenceModel, Write, safe_ends},
     node::PartitionProbe,
     partition_table,
@@ -16,7 +16,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct CommitDurable {
     /// The last high watermark checked, and whether the flush policy was `durable`.
-    looked: BTreeMap<(usize, Place), (i64, bool)>,
+    looked: BTreeMap<(usize, PartitionRef), (i64, bool)>,
 
     /// The step of each node's disk when its present incarnation started.
     started: BTreeMap<usize, u64>,
@@ -40,7 +40,7 @@ impl Checker for CommitDurable {
             }
             Seen::Note {
                 note:
-                    Note::Answered {
+                    Note::Responded {
                         write,
                         outcome: Outcome::Ok(acked),
                     },
@@ -53,7 +53,10 @@ impl Checker for CommitDurable {
                 let is_of_present = started.is_none_or(|started| cause.step >= started);
                 // The disk also has no record of a replica that was removed while its response waited.
                 let known = model.write(*write).filter(|write| {
-                    is_of_present && !model.replica_sets.is_removed(cause.node, write.place)
+                    is_of_present
+                        && !model
+                            .replica_sets
+                            .is_removed(cause.node, write.partition_ref)
                 });
                 if let Some(known) = known {
                     acknowledged(model, (*write, known), *acked, cause, verdict);
@@ -81,29 +84,29 @@ impl CommitDurable {
         disk: &Disk,
         verdict: &mut Verdict<'_>,
     ) {
-        let Some(place) = model.places().place(&probe.partition) else {
+        let Some(partition_ref) = model.partition_table().partition_ref(&probe.partition) else {
             return;
         };
         // AckHonest covers partitions with several replicas.
         if probe.offline
-            || model.promise(place).copies > 1
+            || model.guarantee(partition_ref).replication_factor > 1
             || !probe.leads
-            || model.is_corrupt_on(node, place)
+            || model.is_corrupt_on(node, partition_ref)
         {
             return;
         }
         let now = (probe.high_watermark, probe.durable);
-        let looked = self.looked.insert((node, place), now);
+        let looked = self.looked.insert((node, partition_ref), now);
         if looked.is_some_and(|(before, _)| before == probe.high_watermark) {
             return;
         }
         // The flush policy may have changed after the high watermark advanced, in the same step.
         let durable = probe.durable && looked.is_none_or(|(_, durable)| durable);
         // The broker sees a failed fsync only after the page cache has lost the records, and keeps appending after the hole.
-        if !durable && model.has_lost_dirty_records(node, place) {
+        if !durable && model.has_lost_dirty_records(node, partition_ref) {
             return;
         }
-        let safe = safe_ends(disk, &partition_table::folder(&probe.partition)).by(durable);
+        let safe = safe_ends(disk, &partition_table::directory_name(&probe.partition)).by(durable);
         if probe.high_watermark > safe.max(probe.start) {
             verdict.fail_at(
                 safe,
@@ -127,14 +130,14 @@ fn acknowledged(
     cause: &Cause<'_>,
     verdict: &mut Verdict<'_>,
 ) {
-    let place = write.place;
+    let partition_ref = write.partition_ref;
     if write.acks == Acks::None
-        || model.is_corrupt_on(cause.node, place)
-        || acked.base < model.local_start(place)
+        || model.is_corrupt_on(cause.node, partition_ref)
+        || acked.base < model.local_start(partition_ref)
     {
         return;
     }
-    let directory = model.places().folder(place);
+    let directory = model.partition_table().directory_name(partition_ref);
     let found = find(cause.disk, &directory, acked.base);
     // A leader that was deposed may hold other records there by now.
     let is_other = |batch: &StoredBatch| {
@@ -142,7 +145,8 @@ fn acknowledged(
             .acked_in
             .is_some_and(|epoch| batch.leader_epoch != epoch.0)
     };
-    if model.promise(place).copies > 1 && found.as_ref().is_none_or(is_other) {
+    if model.guarantee(partition_ref).replication_factor > 1 && found.as_ref().is_none_or(is_other)
+    {
         return;
     }
     let durable = write.on_disks;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use seedlog_core::{controller::decide::is_internal_topic, event::Event, ids::NodeId, registry};
 
 use super::{Check, Checker, Phase, Seen, Verdict};
-use crate::{disk::Disk, history::Place, model::ReferenceModel};
+use crate::{disk::Disk, history::PartitionRef, model::ReferenceModel};
 
 /// Kafka's default for internal topics, which no scenario changes.
 const REPLICATION_FACTOR: usize = 3;
@@ -16,7 +16,7 @@ const REPLICATION_FACTOR: usize = 3;
 pub(super) struct Convergence {
     repeats: BTreeMap<String, usize>,
     /// A removed replica that still had its segments when the disks were last read.
-    undeleted: Option<(usize, Place)>,
+    undeleted: Option<(usize, PartitionRef)>,
 }
 
 impl Checker for Convergence {
@@ -35,13 +35,16 @@ impl Checker for Convergence {
     }
 
     fn see_disks(&mut self, model: &ReferenceModel, disks: &[&Disk], _: &mut Verdict<'_>) {
-        let places = model.places();
+        let partition_table = model.partition_table();
         self.undeleted = disks.iter().enumerate().find_map(|(node, disk)| {
             let mut removed = model.replica_sets.removed_from(node);
             Some((
                 node,
                 removed.find(|it| {
-                    !places.is_gone(*it) && !disk.segments(&places.folder(*it)).is_empty()
+                    !partition_table.is_gone(*it)
+                        && !disk
+                            .segments(&partition_table.directory_name(*it))
+                            .is_empty()
                 })?,
             ))
         });
@@ -49,13 +52,13 @@ impl Checker for Convergence {
 
     fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
         verdict.check(check_converged(model));
-        if let Some((node, place)) = self.undeleted.filter(|_| model.is_whole()) {
+        if let Some((node, partition_ref)) = self.undeleted.filter(|_| model.is_whole()) {
             verdict.fail(
                 "a removed replica is deleted",
                 format!(
                     "broker {} has {}",
                     node + 1,
-                    model.places().partition(place)
+                    model.partition_table().partition(partition_ref)
                 ),
             );
         }
@@ -68,7 +71,9 @@ impl Convergence {
             Event::BecameController { .. } => {
                 ("StableLeader", 12, "elections of the quorum".to_owned())
             }
-            Event::BecameLeader { partition, .. } if model.places().place(partition).is_some() => {
+            Event::BecameLeader { partition, .. }
+                if model.partition_table().partition_ref(partition).is_some() =>
+            {
                 ("StableLeader", 12, format!("elections of {partition}"))
             }
             Event::LogDiverged { partition, .. } => (
@@ -101,30 +106,30 @@ pub(crate) fn check_converged(model: &ReferenceModel) -> Check {
         let read = model.health.of(node).metadata_end;
         ensure!(read >= end, "CommitReachesEnd": "every node reads the metadata log to its end", "broker {} is at {read} of {end}", node + 1);
     }
-    for place in model
-        .places()
+    for partition_ref in model
+        .partition_table()
         .all()
-        .filter(|it| model.promise(*it).copies > 1)
+        .filter(|it| model.guarantee(*it).replication_factor > 1)
     {
-        check_partition(model, place).map_err(|mut it| {
-            let logs = model.copies(place).iter();
+        check_partition(model, partition_ref).map_err(|mut it| {
+            let logs = model.replicas(partition_ref).iter();
             let logs: Vec<_> = logs
                 .map(|(node, log)| (node + 1, log.high_watermark, log.end))
                 .collect();
             it.seen += &format!("; (broker, high watermark, log end) is {logs:?}");
-            it.within(model.places().partition(place))
+            it.within(model.partition_table().partition(partition_ref))
         })?;
     }
     // After a loss, that partition's move may wait for an operator to choose a history, and the balancer with it.
     let has_lost =
-        model.places().all().any(|it| model.is_lossy(it)) || model.has_exceeded_one_disk();
+        model.partition_table().all().any(|it| model.is_lossy(it)) || model.has_exceeded_one_disk();
     if model.is_whole() && !has_lost {
         check_assignments(model)?;
     } else if model.is_whole() {
-        for place in model.places().all().filter(|it| {
+        for partition_ref in model.partition_table().all().filter(|it| {
             !model.is_lossy(*it) && model.must_have_leader(*it) && model.can_go_on(*it)
         }) {
-            let state = model.committed_state(place);
+            let state = model.committed_state(partition_ref);
             ensure!(state.is_none_or(|it| it.adding_replicas.is_empty()), "ReplicaMoves": "a reassignment completes", "{state:?}");
         }
     }
@@ -135,10 +140,10 @@ fn serves(model: &ReferenceModel, node: usize) -> bool {
     model.health.of(node).is_serving() && !model.is_left_behind(node) && !model.is_double(node)
 }
 
-fn check_partition(model: &ReferenceModel, place: Place) -> Check {
+fn check_partition(model: &ReferenceModel, partition_ref: PartitionRef) -> Check {
     let Some(state) = model
-        .committed_state(place)
-        .filter(|_| model.must_have_leader(place))
+        .committed_state(partition_ref)
+        .filter(|_| model.must_have_leader(partition_ref))
     else {
         return Ok(());
     };
@@ -146,15 +151,19 @@ fn check_partition(model: &ReferenceModel, place: Place) -> Check {
     ensure!(is_live(state.leader), "Availability": "a partition with enough intact live replicas gets a leader", "{state:?}");
     for &id in state.replicas.iter().filter(|id| is_live(**id)) {
         let node = model.node(id).expect("the node is live");
-        ensure!(!model.is_offline_on(node, place), "Healing": "an offline replica is repaired while its partition has a leader",
+        ensure!(!model.is_offline_on(node, partition_ref), "Healing": "an offline replica is repaired while its partition has a leader",
             "broker {id} in {state:?}");
-        if !model.can_go_on(place) {
+        if !model.can_go_on(partition_ref) {
             continue;
         }
-        ensure!(state.isr.contains(&id) || model.is_stranded(node, place), "IsrRegrow": "every live replica rejoins the ISR",
+        ensure!(state.isr.contains(&id) || model.is_stranded(node, partition_ref), "IsrRegrow": "every live replica rejoins the ISR",
             "broker {id} in {state:?}");
         // A log opens on first use.
-        let Some(log) = model.copies(place).get(&node).filter(|it| it.runs) else {
+        let Some(log) = model
+            .replicas(partition_ref)
+            .get(&node)
+            .filter(|it| it.runs)
+        else {
             continue;
         };
         ensure!(log.partition_epoch == state.partition_epoch, "MetadataConverges": "every replica learns the committed state",
@@ -163,8 +172,11 @@ fn check_partition(model: &ReferenceModel, place: Place) -> Check {
             ensure!(log.leads, "LeaderElected": "an elected replica leads", "{state:?}");
             ensure!(!log.is_isr_changing, "AlterPartitionClears": "every proposed ISR gets a response", "{state:?}");
             // Applications keep writing to their own topics.
-            let is_quiet = model.places().of_clients().any(|it| it == place);
-            ensure!(!is_quiet || log.high_watermark == log.end || state.isr.len() < model.min_isr_now(place).1,
+            let is_quiet = model
+                .partition_table()
+                .of_clients()
+                .any(|it| it == partition_ref);
+            ensure!(!is_quiet || log.high_watermark == log.end || state.isr.len() < model.min_isr_now(partition_ref).1,
                 "HWProgress": "the high watermark reaches the log end", "{state:?}");
         }
     }

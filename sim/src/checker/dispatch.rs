@@ -7,8 +7,8 @@ use super::{
     application::Context, exemptions, probe_diff::ProbeDiff,
 };
 use crate::{
-    application::Observation, disk::Disk, history::Place, model::ReferenceModel, node::Probe,
-    time::SimTime,
+    application::Observation, disk::Disk, history::PartitionRef, model::ReferenceModel,
+    node::Probe, time::SimTime,
 };
 
 /// All checkers of a run, with their findings.
@@ -173,12 +173,12 @@ impl Checkers {
 
     /// Returns the reference model.
     #[must_use]
-    pub const fn ghost(&self) -> &ReferenceModel {
+    pub const fn model(&self) -> &ReferenceModel {
         &self.model
     }
 
     /// Returns a partition's index, registering its topic id if that is new.
-    pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<Place> {
+    pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<PartitionRef> {
         self.model.admit(named, topic_id)
     }
 }

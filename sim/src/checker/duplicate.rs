@@ -16,18 +16,18 @@ impl Checker for Duplicate {
     fn see(&mut self, _model: &ReferenceModel, _seen: &Seen<'_>, _verdict: &mut Verdict<'_>) {}
 
     fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
-        let mut copies = BTreeMap::new();
-        for place in model.places().all() {
-            for record in model.drained(place).values() {
+        let mut replicas = BTreeMap::new();
+        for partition_ref in model.partition_table().all() {
+            for record in model.drained(partition_ref).values() {
                 if let Some(value) = record.value {
-                    copies
+                    replicas
                         .entry(value)
                         .or_insert_with(Vec::new)
-                        .push((place, record.offset));
+                        .push((partition_ref, record.offset));
                 }
             }
         }
-        for (value, found) in copies {
+        for (value, found) in replicas {
             let Some((id, write)) = model.writer_of(value) else {
                 verdict.fail(
                     "only what was written is read",
@@ -35,11 +35,14 @@ impl Checker for Duplicate {
                 );
                 continue;
             };
-            if found.iter().any(|(place, _)| *place != write.place) {
+            if found
+                .iter()
+                .any(|(partition_ref, _)| *partition_ref != write.partition_ref)
+            {
                 verdict.fail(
                     format!(
                         "{value} was written to {}",
-                        model.places().partition(write.place)
+                        model.partition_table().partition(write.partition_ref)
                     ),
                     format!("it is found at {found:?}"),
                 );

@@ -19,8 +19,8 @@ use crate::{
         Disk, StoredBatch,
         oracle::{intact_prefix, recoverable},
     },
-    history::{Acks, Note, Outcome, Place, WriteId},
-    model::{ReferenceModel, marks_from},
+    history::{Acks, Note, Outcome, PartitionRef, WriteId},
+    model::{ReferenceModel, batches_from},
     time::SimTime,
 };
 
@@ -29,7 +29,7 @@ const LIVE_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Durability {
-    partitions: BTreeMap<Place, Partition>,
+    partitions: BTreeMap<PartitionRef, Partition>,
     /// A fault destroyed data since the disks were last read.
     is_after_fault: bool,
     /// The nodes that were fenced then. One commit can hold an election and a later record that unfences them.
@@ -67,7 +67,7 @@ impl Checker for Durability {
         match seen {
             Seen::Note {
                 note:
-                    Note::Answered {
+                    Note::Responded {
                         write,
                         outcome: Outcome::Ok(acked),
                     },
@@ -87,15 +87,18 @@ impl Checker for Durability {
             .filter_map(|(id, _)| model.node(*id));
         let fenced = std::mem::replace(&mut self.fenced, fenced.collect());
         self.partitions
-            .retain(|place, _| !model.places().is_gone(*place));
-        for (&place, partition) in &mut self.partitions {
-            let (deleted, deletable) = (model.local_start(place), model.local_deletable(place));
+            .retain(|partition_ref, _| !model.partition_table().is_gone(*partition_ref));
+        for (&partition_ref, partition) in &mut self.partitions {
+            let (deleted, deletable) = (
+                model.local_start(partition_ref),
+                model.local_deletable(partition_ref),
+            );
             partition.batches.retain(|_, batch| batch.last >= deletable);
             let replicas = Replicas {
                 model,
-                place,
+                partition_ref,
                 disks,
-                directory: model.places().folder(place),
+                directory: model.partition_table().directory_name(partition_ref),
                 deletable: deleted..deletable,
             };
             partition.find_copies(&replicas, is_after_fault, verdict);
@@ -109,7 +112,11 @@ impl Durability {
         let Some(write) = model.write(id).filter(|write| write.acks == Acks::All) else {
             return;
         };
-        let batches = marks_from(cause.disk, &model.places().folder(write.place), base);
+        let batches = batches_from(
+            cause.disk,
+            &model.partition_table().directory_name(write.partition_ref),
+            base,
+        );
         // The disk may have changed while the response was on its way. Then only lost-write follows the record.
         let Some(stored) = batches
             .first()
@@ -117,7 +124,7 @@ impl Durability {
         else {
             return;
         };
-        let partition = self.partitions.entry(write.place).or_default();
+        let partition = self.partitions.entry(write.partition_ref).or_default();
         let is_in_log = write.acked_in >= Some(partition.leader_epoch);
         let batch = Acknowledged {
             write: id,
@@ -135,7 +142,11 @@ impl Partition {
         is_after_fault: bool,
         verdict: &mut Verdict<'_>,
     ) {
-        let Replicas { model, place, .. } = *replicas;
+        let Replicas {
+            model,
+            partition_ref,
+            ..
+        } = *replicas;
         let mut missing: Vec<BatchId> = self.batches.keys().copied().collect();
         for node in 0..replicas.disks.len() {
             if missing.is_empty() {
@@ -161,7 +172,7 @@ impl Partition {
                         "offsets {}..={} of {} (write {}) are on no disk, and no fault destroyed them",
                         id.0,
                         batch.last,
-                        model.places().partition(place),
+                        model.partition_table().partition(partition_ref),
                         batch.write.0
                     ),
                 );
@@ -175,9 +186,13 @@ impl Partition {
         fenced: &BTreeSet<usize>,
         verdict: &mut Verdict<'_>,
     ) -> Option<()> {
-        let Replicas { model, place, .. } = *replicas;
+        let Replicas {
+            model,
+            partition_ref,
+            ..
+        } = *replicas;
         let state = model
-            .committed_state(place)
+            .committed_state(partition_ref)
             .filter(|state| state.leader_epoch > self.leader_epoch)?;
         let leader = model.node(state.leader)?;
         self.leader_epoch = state.leader_epoch;
@@ -213,7 +228,7 @@ impl Partition {
             format!(
                 "broker {} leads {} in epoch {} without offset {}, which broker {} has",
                 leader + 1,
-                model.places().partition(place),
+                model.partition_table().partition(partition_ref),
                 state.leader_epoch,
                 lacking.0,
                 better + 1
@@ -226,7 +241,7 @@ impl Partition {
 /// One partition on all disks.
 struct Replicas<'a> {
     model: &'a ReferenceModel,
-    place: Place,
+    partition_ref: PartitionRef,
     disks: &'a [&'a Disk],
     directory: String,
     /// From the log start offset to the offset below which records may be deleted.
@@ -240,12 +255,12 @@ impl Replicas<'_> {
 
     /// Whether a replica has served, unfenced and without a disk fault, since a time.
     fn is_live(&self, node: usize, since: SimTime) -> bool {
-        let (model, place) = (self.model, self.place);
+        let (model, partition_ref) = (self.model, self.partition_ref);
         let mut brokers = model.committed_image().brokers().iter();
         brokers.any(|(id, broker)| model.node(*id) == Some(node) && broker.is_active())
             && model.health.of(node).running_since() <= since
-            && !model.is_corrupt_on(node, place)
-            && !model.is_offline_on(node, place)
+            && !model.is_corrupt_on(node, partition_ref)
+            && !model.is_offline_on(node, partition_ref)
             && !model.has_lost_dirty_pages(node)
     }
 

@@ -11,7 +11,7 @@ use super::{Cause, Checker, NodeChange, Seen, Verdict};
 use crate::{
     audit::{Basis, Mismatch},
     group::OFFSETS_TOPIC,
-    model::{METADATA_FOLDER, ReferenceModel, health::NodeHealth},
+    model::{METADATA_DIRECTORY, ReferenceModel, health::NodeHealth},
     partition_table,
     time::SimTime,
 };
@@ -25,11 +25,11 @@ impl Checker for Exemptions {
     }
 
     fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
-        for place in model.places().all() {
-            if !model.must_have_leader(place) {
+        for partition_ref in model.partition_table().all() {
+            if !model.must_have_leader(partition_ref) {
                 verdict.allow("partition without enough intact live replicas to elect a leader");
             }
-            if (0..model.nodes()).any(|node| model.is_stranded(node, place)) {
+            if (0..model.nodes()).any(|node| model.is_stranded(node, partition_ref)) {
                 verdict.allow("replica keeps records that left the log beyond the fault budget");
             }
         }
@@ -64,7 +64,7 @@ impl Checker for Exemptions {
                         format!("broker {}: {message:?}", node + 1),
                     ),
                 },
-                NodeChange::Damaged(done) if done.path.ends_with(".log") => {
+                NodeChange::Corrupted(done) if done.path.ends_with(".log") => {
                     verdict.allow("replica exempt while a segment is corrupt")
                 }
                 NodeChange::Wiped => {
@@ -103,7 +103,7 @@ pub(crate) fn is_rebuilt(path: &str) -> bool {
         ".kafka_cleanshutdown",
     ];
     kinds.iter().any(|kind| path.ends_with(kind))
-        || path.ends_with("leader-epoch-checkpoint") && !path.starts_with(METADATA_FOLDER)
+        || path.ends_with("leader-epoch-checkpoint") && !path.starts_with(METADATA_DIRECTORY)
 }
 
 fn offline_cause(
@@ -113,7 +113,7 @@ fn offline_cause(
     reason: OfflineReason,
     now: SimTime,
 ) -> Option<&'static str> {
-    let directory = partition_table::folder(partition);
+    let directory = partition_table::directory_name(partition);
     let concerns = |path: &String| path.split('/').next() == Some(&directory);
     if model.has_lied(node) || corrupted(model, node).any(concerns) {
         return Some("replica offline after injected corruption");
@@ -136,7 +136,7 @@ fn exit_cause(model: &ReferenceModel, node: usize, verdict: &Verdict<'_>) -> Opt
     let timeout = health.millis("initial.broker.registration.timeout.ms", 60_000);
     // A corrupt file of a topic only takes its replica offline, and a metadata log that a quorum can replace is fetched again.
     let is_fatal = |path: &String| {
-        path != METADATA_FOLDER && (!path.contains('/') || path.starts_with(METADATA_FOLDER))
+        path != METADATA_DIRECTORY && (!path.contains('/') || path.starts_with(METADATA_DIRECTORY))
     };
     if health.has_io_error(None, verdict.at()) {
         Some("exit after an injected I/O error")
@@ -186,30 +186,35 @@ pub(super) fn judge_mismatch(
     cause: Option<&Cause<'_>>,
     verdict: &mut Verdict<'_>,
 ) {
-    let places = model.places();
-    let was_hit = |place| {
-        model.is_corrupt_everywhere(place)
+    let partition_table = model.partition_table();
+    let was_hit = |partition_ref| {
+        model.is_corrupt_everywhere(partition_ref)
             || !model.is_strict()
-                && cause.is_some_and(|cause| model.is_corrupt_on(cause.node, place))
-            || places.is_gone(place)
-            || model.lost_since(place, mismatch.since).is_some()
+                && cause.is_some_and(|cause| model.is_corrupt_on(cause.node, partition_ref))
+            || partition_table.is_gone(partition_ref)
+            || model.lost_since(partition_ref, mismatch.since).is_some()
     };
 
     match mismatch.basis {
-        Basis::Log(place) if was_hit(place) => {
+        Basis::Log(partition_ref) if was_hit(partition_ref) => {
             verdict.allow("audit of a log that lost records meanwhile")
         }
 
         Basis::OffsetsTopic
-            if places.all().any(|place| {
-                places.partition(place).topic.as_str() == OFFSETS_TOPIC && was_hit(place)
+            if partition_table.all().any(|partition_ref| {
+                partition_table.partition(partition_ref).topic.as_str() == OFFSETS_TOPIC
+                    && was_hit(partition_ref)
             }) =>
         {
             verdict.allow("audit of a log that lost records meanwhile")
         }
-        Basis::Log(place) => verdict.fail(
+        Basis::Log(partition_ref) => verdict.fail(
             mismatch.guarantee,
-            format!("{}, {}", places.partition(place), mismatch.seen),
+            format!(
+                "{}, {}",
+                partition_table.partition(partition_ref),
+                mismatch.seen
+            ),
         ),
 
         // These topics have min ISR 2, or one replica.
@@ -224,6 +229,8 @@ pub(super) fn judge_mismatch(
 
 #[cfg(test)]
 mod tests {
+    use seedlog_core::ids::NodeId;
+
     use seedlog_core::storage::{FilePath, LogDirId};
 
     use super::*;
@@ -233,7 +240,7 @@ mod tests {
             bench::{Bench, partition},
         },
         disk::CorruptionSite,
-        history::Places,
+        history::PartitionTable,
         plan::{Fault, OpKind},
     };
 
@@ -245,7 +252,7 @@ mod tests {
             ("t-0/0.index", false),
         ] {
             let mut bench = Bench::new(Exemptions, true);
-            bench.node(NodeChange::Damaged(&CorruptionSite::new(path, 0)));
+            bench.node(NodeChange::Corrupted(&CorruptionSite::new(path, 0)));
             bench.event(Event::PartitionOffline {
                 partition: partition(),
                 file: FilePath::root(LogDirId(0)),
@@ -258,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_write_error_excuses_only_its_partition_and_not_for_long() {
-        let mut model = ReferenceModel::new(Places::default(), &[]);
+        let mut model = ReferenceModel::new(PartitionTable::default(), &[]);
         let health = model.health.of_mut(0);
         health.see_io_error(SimTime::START, OpKind::Write, "t-0/0.log");
         for (directory, millis, expected) in [
@@ -296,11 +303,15 @@ mod tests {
     #[test]
     fn a_registration_timeout_needs_a_recent_fault() {
         for (for_ms, is_excused) in [(1_000, false), (50_000, true)] {
-            let mut model = ReferenceModel::new(Places::default(), &[]);
+            let mut model = ReferenceModel::new(PartitionTable::default(), &[]);
             model.health.of_mut(0).starting_since = Some(SimTime::START);
-            model
-                .health
-                .see_fault(SimTime::START, &Fault::Pause { node: 0, for_ms });
+            model.health.see_fault(
+                SimTime::START,
+                &Fault::Pause {
+                    node: NodeId(1),
+                    for_ms,
+                },
+            );
             let moment = Moment {
                 at: SimTime::START.plus_millis(60_000),
                 step: 0,

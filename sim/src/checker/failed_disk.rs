@@ -6,8 +6,8 @@ use seedlog_core::event::Event;
 
 use super::{Checker, Seen, Verdict};
 use crate::{
-    history::Place,
-    model::{METADATA_FOLDER, ReferenceModel},
+    history::PartitionRef,
+    model::{METADATA_DIRECTORY, ReferenceModel},
     time::SimTime,
 };
 
@@ -21,7 +21,7 @@ const LATE_MS: u64 = 2_000;
 pub(super) struct FailedDisk {
     next_sample: SimTime,
     /// Since when a node with a failed disk has been in an ISR together with another replica.
-    relied_on: BTreeMap<(usize, Place), SimTime>,
+    relied_on: BTreeMap<(usize, PartitionRef), SimTime>,
 }
 
 impl Checker for FailedDisk {
@@ -49,7 +49,7 @@ impl Checker for FailedDisk {
             }
             Seen::Probe { node, probe, .. } => {
                 let leads = probe.quorum.leader.and_then(|id| model.node(id)) == Some(node);
-                if leads && let Some(since) = overdue_since(model, node, METADATA_FOLDER, now) {
+                if leads && let Some(since) = overdue_since(model, node, METADATA_DIRECTORY, now) {
                     verdict.fail(
                         "a node whose disk has failed gives up the lead of the quorum",
                         format!("broker {} leads; its disk fails since {since}", node + 1),
@@ -68,18 +68,21 @@ impl Checker for FailedDisk {
 impl FailedDisk {
     fn sample(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
         let (now, before) = (verdict.at(), std::mem::take(&mut self.relied_on));
-        for place in model
-            .places()
+        for partition_ref in model
+            .partition_table()
             .all()
-            .filter(|it| !model.places().is_gone(*it))
+            .filter(|it| !model.partition_table().is_gone(*it))
         {
-            let Some(state) = model.committed_state(place).filter(|it| it.isr.len() > 1) else {
+            let Some(state) = model
+                .committed_state(partition_ref)
+                .filter(|it| it.isr.len() > 1)
+            else {
                 continue;
             };
-            let directory = model.places().folder(place);
+            let directory = model.partition_table().directory_name(partition_ref);
             for node in state.isr.iter().filter_map(|id| model.node(*id)) {
-                let shared = before.get(&(node, place)).copied().unwrap_or(now);
-                self.relied_on.insert((node, place), shared);
+                let shared = before.get(&(node, partition_ref)).copied().unwrap_or(now);
+                self.relied_on.insert((node, partition_ref), shared);
                 if shared.plus_millis(BOUND_MS) < now
                     && let Some(since) = overdue_since(model, node, &directory, now)
                 {

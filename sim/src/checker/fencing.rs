@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use seedlog_core::{event::Event, ids::Epoch, protocol::ErrorCode};
 
 use super::{Check, Checker, Seen, Verdict};
-use crate::{history::Place, model::ReferenceModel};
+use crate::{history::PartitionRef, model::ReferenceModel};
 
 #[derive(Debug, Default)]
 pub(super) struct Fencing {
-    leaders: BTreeMap<(Place, Epoch), usize>,
+    leaders: BTreeMap<(PartitionRef, Epoch), usize>,
     /// The newest committed epoch in any broker's events. A broker may die before its probe shows it.
-    newest: BTreeMap<Place, Epoch>,
+    newest: BTreeMap<PartitionRef, Epoch>,
 }
 
 impl Checker for Fencing {
@@ -27,15 +27,15 @@ impl Checker for Fencing {
             | Event::PartitionChanged {
                 partition, epoch, ..
             }
-            | Event::IsrRefused {
+            | Event::IsrRejected {
                 partition, epoch, ..
             }
             | Event::LogDiverged {
                 partition, epoch, ..
             } = event
-            && let Some(place) = model.places().place(partition)
+            && let Some(partition_ref) = model.partition_table().partition_ref(partition)
         {
-            let result = self.check(model, (node, place, *epoch), event);
+            let result = self.check(model, (node, partition_ref, *epoch), event);
             verdict.check(result.map_err(|it| {
                 it.within(format!(
                     "{partition} on broker {} in epoch {epoch}",
@@ -50,26 +50,26 @@ impl Fencing {
     fn check(
         &mut self,
         model: &ReferenceModel,
-        (node, place, epoch): (usize, Place, Epoch),
+        (node, partition_ref, epoch): (usize, PartitionRef, Epoch),
         event: &Event,
     ) -> Check {
-        let newest = self.newest.entry(place).or_insert(epoch);
+        let newest = self.newest.entry(partition_ref).or_insert(epoch);
         *newest = epoch
             .max(*newest)
-            .max(model.agreed_epoch(place).unwrap_or(epoch));
+            .max(model.agreed_epoch(partition_ref).unwrap_or(epoch));
         match event {
             Event::BecameLeader { .. } => {
-                let first = *self.leaders.entry((place, epoch)).or_insert(node);
+                let first = *self.leaders.entry((partition_ref, epoch)).or_insert(node);
                 ensure!(first == node, "ElectionSafety": "a partition has at most one leader in an epoch", "broker {} led too", first + 1);
             }
-            Event::IsrRefused {
+            Event::IsrRejected {
                 error: ErrorCode::FencedLeaderEpoch,
                 ..
             } => {
                 ensure!(epoch < *newest, "ZombieController": "a leader is fenced only by a committed epoch", "there is no newer one");
             }
             Event::LogDiverged { .. } => {
-                let replicas = model.copies(place);
+                let replicas = model.replicas(partition_ref);
                 let own = replicas.get(&node).filter(|it| it.epoch == epoch);
                 let leader = own.and_then(|it| replicas.get(&model.node(it.leader?)?));
                 ensure!(leader.is_none_or(|it| !it.leads || it.epoch >= epoch),

@@ -4,7 +4,7 @@
 use seedlog_core::{event::Event, ids::NodeId};
 
 use super::{Checker, Seen, Verdict};
-use crate::{history::Place, model::ReferenceModel, time::SimTime};
+use crate::{history::PartitionRef, model::ReferenceModel, time::SimTime};
 
 /// Covers a refusal that is still on its way when its fault ends.
 const REFUSAL_DELAY_MS: u64 = 10_000;
@@ -12,7 +12,7 @@ const REFUSAL_DELAY_MS: u64 = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Healing {
     /// Judged at the node's next probe, when the model has read the same metadata.
-    set_aside: Vec<(usize, Place)>,
+    set_aside: Vec<(usize, PartitionRef)>,
 }
 
 impl Checker for Healing {
@@ -42,45 +42,49 @@ impl Checker for Healing {
                 node,
                 event: Event::ReplicaSetAside { partition, .. },
             } => {
-                self.set_aside
-                    .extend(model.places().place(partition).map(|place| (node, place)));
+                self.set_aside.extend(
+                    model
+                        .partition_table()
+                        .partition_ref(partition)
+                        .map(|partition_ref| (node, partition_ref)),
+                );
             }
             Seen::Probe { node, probe, .. } => {
                 let has = |ids: &[NodeId]| ids.iter().any(|id| model.node(*id) == Some(node));
-                let mut fail = |guarantee, place| {
+                let mut fail = |guarantee, partition_ref| {
                     let (name, state) = (
-                        model.places().partition(place),
-                        model.committed_state(place),
+                        model.partition_table().partition(partition_ref),
+                        model.committed_state(partition_ref),
                     );
                     verdict.fail(
                         guarantee,
                         format!("{name} on broker {}: {state:?}", node + 1),
                     );
                 };
-                for (_, place) in self.set_aside.extract_if(.., |(by, _)| *by == node) {
+                for (_, partition_ref) in self.set_aside.extract_if(.., |(by, _)| *by == node) {
                     if model
-                        .committed_state(place)
+                        .committed_state(partition_ref)
                         .is_some_and(|it| has(&it.isr) || has(&it.elr) || has(&it.last_known_elr))
                     {
                         fail(
                             "a replica is set aside only after another one has taken over",
-                            place,
+                            partition_ref,
                         );
                     }
                 }
-                for place in probe
+                for partition_ref in probe
                     .partitions
                     .iter()
-                    .filter_map(|replica| replica.place.filter(|_| replica.offline))
+                    .filter_map(|replica| replica.partition_ref.filter(|_| replica.offline))
                 {
-                    if model.is_listed_offline(node, place)
+                    if model.is_listed_offline(node, partition_ref)
                         && model
-                            .committed_state(place)
+                            .committed_state(partition_ref)
                             .is_some_and(|it| has(&it.isr) || has(&it.elr))
                     {
                         fail(
                             "an offline replica is in neither the ISR nor the ELR",
-                            place,
+                            partition_ref,
                         );
                     }
                 }

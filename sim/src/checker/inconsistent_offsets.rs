@@ -7,14 +7,14 @@ use seedlog_core::ids::Epoch;
 use super::{Checker, NodeChange, Seen, Verdict};
 use crate::{
     batch::{SeenRecord, ValueId},
-    history::{Acks, Note, Outcome, Place},
+    history::{Acks, Note, Outcome, PartitionRef},
     model::ReferenceModel,
     time::SimTime,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct InconsistentOffsets {
-    bound: BTreeMap<(Place, i64), Binding>,
+    bound: BTreeMap<(PartitionRef, i64), Binding>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -36,11 +36,13 @@ enum Evidence {
 }
 
 impl Binding {
-    fn may_go(&self, model: &ReferenceModel, (place, offset): (Place, i64)) -> bool {
+    fn may_go(&self, model: &ReferenceModel, (partition_ref, offset): (PartitionRef, i64)) -> bool {
         let excuse = match self.evidence {
-            Evidence::All(epoch) => model.excuse_in_epoch(place, offset, self.since, epoch),
-            Evidence::Leader(epoch) => model.excuse_of_leader(place, offset, self.since, epoch),
-            Evidence::Record(record) => model.excuse_of_record(place, &record, self.since),
+            Evidence::All(epoch) => model.excuse_in_epoch(partition_ref, offset, self.since, epoch),
+            Evidence::Leader(epoch) => {
+                model.excuse_of_leader(partition_ref, offset, self.since, epoch)
+            }
+            Evidence::Record(record) => model.excuse_of_record(partition_ref, &record, self.since),
         };
         excuse.is_some()
     }
@@ -50,11 +52,11 @@ impl InconsistentOffsets {
     fn bind(
         &mut self,
         model: &ReferenceModel,
-        (place, offset): (Place, i64),
+        (partition_ref, offset): (PartitionRef, i64),
         now: Binding,
         verdict: &mut Verdict<'_>,
     ) {
-        let before = self.bound.insert((place, offset), now);
+        let before = self.bound.insert((partition_ref, offset), now);
         let Some(before) = before else {
             return;
         };
@@ -63,12 +65,12 @@ impl InconsistentOffsets {
                 (before.evidence, now.evidence)
             {
                 if first != again
-                    && !before.may_go(model, (place, offset))
-                    && !now.may_go(model, (place, offset))
+                    && !before.may_go(model, (partition_ref, offset))
+                    && !now.may_go(model, (partition_ref, offset))
                 {
                     let seen = format!(
                         "{}: {again:?} after {first:?}",
-                        model.places().partition(place)
+                        model.partition_table().partition(partition_ref)
                     );
                     verdict
                         .named("ReadRepeat")
@@ -78,17 +80,17 @@ impl InconsistentOffsets {
                 && !matches!(before.evidence, Evidence::Leader(_))
             {
                 // A late acknowledgement must not weaken what a read has established.
-                self.bound.insert((place, offset), before);
+                self.bound.insert((partition_ref, offset), before);
             }
             return;
         }
-        if before.may_go(model, (place, offset)) {
+        if before.may_go(model, (partition_ref, offset)) {
             verdict.allow("offset used again after an allowed loss");
             return;
         }
-        if now.may_go(model, (place, offset)) {
+        if now.may_go(model, (partition_ref, offset)) {
             verdict.allow("offset of a deposed leader that was used before");
-            self.bound.insert((place, offset), before);
+            self.bound.insert((partition_ref, offset), before);
             return;
         }
         let value = now.value;
@@ -96,7 +98,7 @@ impl InconsistentOffsets {
             offset,
             format!(
                 "offset {offset} of {} holds {} (seen at {})",
-                model.places().partition(place),
+                model.partition_table().partition(partition_ref),
                 before.value,
                 before.since
             ),
@@ -109,7 +111,7 @@ impl InconsistentOffsets {
     fn read(
         &mut self,
         model: &ReferenceModel,
-        place: Place,
+        partition_ref: PartitionRef,
         records: &[SeenRecord],
         (left, node): (SimTime, Option<usize>),
         verdict: &mut Verdict<'_>,
@@ -122,10 +124,10 @@ impl InconsistentOffsets {
                         since: left,
                         evidence: Evidence::Record(*record),
                     };
-                    self.bind(model, (place, record.offset), now, verdict);
+                    self.bind(model, (partition_ref, record.offset), now, verdict);
                 }
                 None if !model.is_strict()
-                    && node.is_some_and(|node| model.is_corrupt_on(node, place)) =>
+                    && node.is_some_and(|node| model.is_corrupt_on(node, partition_ref)) =>
                 {
                     verdict.allow("damaged bytes, which a reader's checksum finds");
                 }
@@ -135,7 +137,7 @@ impl InconsistentOffsets {
                     format!(
                         "unreadable record at offset {} of {}",
                         record.offset,
-                        model.places().partition(place)
+                        model.partition_table().partition(partition_ref)
                     ),
                 ),
             }
@@ -152,7 +154,7 @@ impl Checker for InconsistentOffsets {
         match seen {
             Seen::Note {
                 note:
-                    Note::Answered {
+                    Note::Responded {
                         write,
                         outcome: Outcome::Ok(acked),
                     },
@@ -161,8 +163,8 @@ impl Checker for InconsistentOffsets {
             } => {
                 let left = cause.map_or(verdict.at(), |cause| cause.left);
                 if let Some(write) = model.write(*write) {
-                    let is_leaders =
-                        write.acks == Acks::Leader && model.promise(write.place).copies > 1;
+                    let is_leaders = write.acks == Acks::Leader
+                        && model.guarantee(write.partition_ref).replication_factor > 1;
                     let evidence = if is_leaders {
                         Evidence::Leader(write.acked_in)
                     } else {
@@ -174,19 +176,24 @@ impl Checker for InconsistentOffsets {
                             since: left,
                             evidence,
                         };
-                        self.bind(model, (write.place, offset), now, verdict);
+                        self.bind(model, (write.partition_ref, offset), now, verdict);
                     }
                 }
             }
             Seen::Note {
-                note: Note::Polled { place, records, .. },
+                note:
+                    Note::Polled {
+                        partition_ref,
+                        records,
+                        ..
+                    },
                 cause,
                 ..
             } => {
                 let left = cause.map_or(verdict.at(), |cause| cause.left);
                 self.read(
                     model,
-                    *place,
+                    *partition_ref,
                     records,
                     (left, cause.map(|it| it.node)),
                     verdict,
@@ -204,9 +211,9 @@ impl Checker for InconsistentOffsets {
                     | NodeChange::Panicked(_),
                 ..
             } => {
-                self.bound.retain(|(place, offset), _| {
-                    let lost = model.lost_unsynced(*place);
-                    model.is_durable(*place) || lost.is_none_or(|lost| lost > *offset)
+                self.bound.retain(|(partition_ref, offset), _| {
+                    let lost = model.lost_unsynced(*partition_ref);
+                    model.is_durable(*partition_ref) || lost.is_none_or(|lost| lost > *offset)
                 });
             }
             _ => {}
@@ -280,12 +287,12 @@ mod tests {
         let mut records = crate::checker::bench::records(4, &[1]);
         records[0].value = None;
         bench.note(Note::Polled {
-            place: Place(0),
+            partition_ref: PartitionRef(0),
             from: 4,
             records,
             high_watermark: 5,
             log_start: 0,
-            asked: 0,
+            requested: 0,
         });
         assert!(bench.rejects("unreadable record at offset 4"));
     }

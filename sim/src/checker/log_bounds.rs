@@ -8,7 +8,7 @@ use seedlog_core::ids::Epoch;
 
 use super::{Cause, Check, Checker, Seen, Verdict};
 use crate::{
-    history::{Acks, Note, Outcome, Place, WriteId},
+    history::{Acks, Note, Outcome, PartitionRef, WriteId},
     model::ReferenceModel,
     time::SimTime,
 };
@@ -16,9 +16,9 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct LogBounds {
     /// When a client first saw each higher offset.
-    observed: BTreeMap<(Place, Bound, Epoch), Vec<(SimTime, i64)>>,
+    observed: BTreeMap<(PartitionRef, Bound, Epoch), Vec<(SimTime, i64)>>,
     /// When the losses of a sole broker were last applied to these offsets.
-    losses_read: BTreeMap<Place, SimTime>,
+    losses_read: BTreeMap<PartitionRef, SimTime>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,32 +50,32 @@ impl LogBounds {
         now: SimTime,
     ) -> Check {
         // A new leader serves records below a stale high watermark, but must not present it as the end.
-        let (place, sent, start, end, is_final) = match *note {
+        let (partition_ref, sent, start, end, is_final) = match *note {
             Note::Polled {
-                place,
+                partition_ref,
                 from,
                 ref records,
                 high_watermark,
                 log_start,
-                asked,
+                requested,
             } => {
                 ensure!(records.iter().all(|it| it.offset < high_watermark), "HWSound": "no consumer gets a record at or above the high watermark",
-                    "{}: {:?} with high watermark {high_watermark}", model.places().partition(place), records.last());
+                    "{}: {:?} with high watermark {high_watermark}", model.partition_table().partition(partition_ref), records.last());
                 (
-                    place,
-                    asked,
+                    partition_ref,
+                    requested,
                     Some(log_start).filter(|it| *it >= 0),
                     Some(high_watermark),
                     from == high_watermark,
                 )
             }
             Note::Bounds {
-                place,
+                partition_ref,
                 start,
                 end,
-                asked,
-            } => (place, asked, start, end, true),
-            Note::Answered {
+                requested,
+            } => (partition_ref, requested, start, end, true),
+            Note::Responded {
                 write,
                 outcome: Outcome::Ok(_),
             } => {
@@ -84,15 +84,15 @@ impl LogBounds {
             }
             _ => return Ok(()),
         };
-        let Some(epoch) = leader_epoch(model, place, cause)
-            .filter(|_| !model.is_beyond_any() && !model.is_corrupt_everywhere(place))
+        let Some(epoch) = leader_epoch(model, partition_ref, cause)
+            .filter(|_| !model.is_beyond_any() && !model.is_corrupt_everywhere(partition_ref))
         else {
             return Ok(());
         };
         // Only a sole replica is sure to know the log start offset of its previous epoch.
         let is_only = model.nodes() == 1;
-        let ends_carry_over = is_only || is_final && !model.is_lossy(place);
-        if is_only && !self.forget_lost(model, place, cause) {
+        let ends_carry_over = is_only || is_final && !model.is_lossy(partition_ref);
+        if is_only && !self.forget_lost(model, partition_ref, cause) {
             return Ok(());
         }
         for (bound, offset, carries_over) in [
@@ -109,14 +109,14 @@ impl LogBounds {
             };
             for (_, observed) in self
                 .observed
-                .range((place, bound, first)..=(place, bound, epoch))
+                .range((partition_ref, bound, first)..=(partition_ref, bound, epoch))
             {
                 let before = observed.partition_point(|(at, _)| at.as_nanos() < sent);
                 let (at, known) = observed[..before].last().copied().unwrap_or_default();
                 ensure!(offset >= known, name: "the start and the end of a log do not go back",
-                    "{}: {offset} in epoch {epoch}, but {bound:?} was {known} at {at}", model.places().partition(place));
+                    "{}: {offset} in epoch {epoch}, but {bound:?} was {known} at {at}", model.partition_table().partition(partition_ref));
             }
-            self.record((place, bound, epoch), now, offset);
+            self.record((partition_ref, bound, epoch), now, offset);
         }
         Ok(())
     }
@@ -126,21 +126,24 @@ impl LogBounds {
     fn forget_lost(
         &mut self,
         model: &ReferenceModel,
-        place: Place,
+        partition_ref: PartitionRef,
         cause: Option<&Cause<'_>>,
     ) -> bool {
         let Some(left) = cause
             .map(|it| it.left)
-            .filter(|it| model.lost_since(place, *it).is_none())
+            .filter(|it| model.lost_since(partition_ref, *it).is_none())
         else {
             return false;
         };
-        let since = self.losses_read.insert(place, left).unwrap_or_default();
-        if let Some(lost) = model.lost_since(place, since) {
+        let since = self
+            .losses_read
+            .insert(partition_ref, left)
+            .unwrap_or_default();
+        if let Some(lost) = model.lost_since(partition_ref, since) {
             let ends = self
                 .observed
                 .iter_mut()
-                .filter(|(key, _)| key.0 == place && key.1 != Bound::Start);
+                .filter(|(key, _)| key.0 == partition_ref && key.1 != Bound::Start);
             ends.flat_map(|(_, observed)| observed)
                 .for_each(|(_, end)| *end = lost.min(*end));
         }
@@ -156,15 +159,17 @@ impl LogBounds {
     ) {
         if let Some(write) = model.write(id).filter(|it| it.acks == Acks::All)
             && let Some(((acked, _), epoch)) =
-                write.acked.zip(leader_epoch(model, write.place, cause))
-            && (model.nodes() > 1 || self.forget_lost(model, write.place, cause))
+                write
+                    .acked
+                    .zip(leader_epoch(model, write.partition_ref, cause))
+            && (model.nodes() > 1 || self.forget_lost(model, write.partition_ref, cause))
         {
             let end = acked.base + i64::from(write.values.count);
-            self.record((write.place, Bound::Acknowledged, epoch), now, end);
+            self.record((write.partition_ref, Bound::Acknowledged, epoch), now, end);
         }
     }
 
-    fn record(&mut self, key: (Place, Bound, Epoch), at: SimTime, offset: i64) {
+    fn record(&mut self, key: (PartitionRef, Bound, Epoch), at: SimTime, offset: i64) {
         let observed = self.observed.entry(key).or_default();
         if observed.last().is_none_or(|(_, highest)| offset > *highest) {
             observed.push((at, offset));
@@ -172,12 +177,21 @@ impl LogBounds {
     }
 }
 
-fn leader_epoch(model: &ReferenceModel, place: Place, cause: Option<&Cause<'_>>) -> Option<Epoch> {
-    model.leadership(cause?.node, place, cause?.left)
+fn leader_epoch(
+    model: &ReferenceModel,
+    partition_ref: PartitionRef,
+    cause: Option<&Cause<'_>>,
+) -> Option<Epoch> {
+    model.leadership(cause?.node, partition_ref, cause?.left)
 }
 
 /// Whether a node that responded as a leader has a successor by now.
-pub(super) fn is_deposed(model: &ReferenceModel, place: Place, cause: &Cause<'_>) -> bool {
-    let mut replicas = model.copies(place).values();
-    leader_epoch(model, place, Some(cause)).is_some_and(|epoch| replicas.any(|it| it.epoch > epoch))
+pub(super) fn is_deposed(
+    model: &ReferenceModel,
+    partition_ref: PartitionRef,
+    cause: &Cause<'_>,
+) -> bool {
+    let mut replicas = model.replicas(partition_ref).values();
+    leader_epoch(model, partition_ref, Some(cause))
+        .is_some_and(|epoch| replicas.any(|it| it.epoch > epoch))
 }

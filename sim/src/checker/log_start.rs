@@ -20,19 +20,19 @@ impl Checker for LogStart {
             return;
         };
         for replica in probe.partitions.iter().filter(|replica| !replica.offline) {
-            if let Some(place) = replica.place
-                && replica.start > model.local_deletable(place)
+            if let Some(partition_ref) = replica.partition_ref
+                && replica.start > model.local_deletable(partition_ref)
                 && !model.is_beyond_any()
             {
                 verdict.fail_at(
-                    model.deletable(place),
+                    model.deletable(partition_ref),
                     "records are deleted only by retention or DeleteRecords",
                     format!(
                         "{} starts at {} on broker {}, but only offsets below {} may be deleted",
                         replica.partition,
                         replica.start,
                         node + 1,
-                        model.local_deletable(place)
+                        model.local_deletable(partition_ref)
                     ),
                 );
             }

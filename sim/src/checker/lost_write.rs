@@ -2,13 +2,13 @@
 
 use super::{Checker, Seen, Verdict};
 use crate::{
-    history::{Acks, Place, WriteId},
+    history::{Acks, PartitionRef, WriteId},
     model::{AllowedLoss, ReferenceModel, ReplicaState, Write, uploads::Uploads},
 };
 
 /// Returns the exemption for corruption above the checkpointed flushed offset. `replicated` guarantees no fsync.
-pub(super) fn past_checkpoint(model: &ReferenceModel, place: Place) -> &'static str {
-    if model.is_durable(place) {
+pub(super) fn past_checkpoint(model: &ReferenceModel, partition_ref: PartitionRef) -> &'static str {
+    if model.is_durable(partition_ref) {
         "durable record gone bad past the synced mark"
     } else {
         "unsynced record gone bad"
@@ -38,26 +38,27 @@ impl Checker for LostWrite {
 }
 
 /// Whether a leader still has a record that it cannot commit because too few replicas remain.
-fn waits(model: &ReferenceModel, place: Place, offset: i64) -> bool {
-    let bounds = model.drained_bounds(place);
+fn waits(model: &ReferenceModel, partition_ref: PartitionRef, offset: i64) -> bool {
+    let bounds = model.drained_bounds(partition_ref);
     let has = |replica: &ReplicaState| replica.runs && replica.leads && replica.end > offset;
-    !model.can_go_on(place)
+    !model.can_go_on(partition_ref)
         && bounds.is_none_or(|(_, end)| offset >= end)
-        && model.copies(place).values().any(has)
+        && model.replicas(partition_ref).values().any(has)
 }
 
 /// Whether a fault that outlasts the run kept the final read from a record. A replicated one must still be on a disk,
 /// or in an object of the committed remote log.
 fn is_unreadable(model: &ReferenceModel, write: &Write, offset: i64) -> bool {
-    let place = write.place;
-    let is_replicated = write.acks == Acks::All && model.promise(place).copies > 1;
-    let uploads = Uploads::of(model, place);
-    model.drained_bounds(place).is_none()
-        && (!model.can_go_on(place) || model.is_offline(place))
+    let partition_ref = write.partition_ref;
+    let is_replicated =
+        write.acks == Acks::All && model.guarantee(partition_ref).replication_factor > 1;
+    let uploads = Uploads::of(model, partition_ref);
+    model.drained_bounds(partition_ref).is_none()
+        && (!model.can_go_on(partition_ref) || model.is_offline(partition_ref))
         && (!is_replicated
             || offset < uploads.committed_end().min(uploads.first_missing(offset))
             || model
-                .copies(place)
+                .replicas(partition_ref)
                 .values()
                 .any(|replica| replica.safe.written > offset))
 }
@@ -67,8 +68,8 @@ fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdic
     let Some((acked, at)) = write.acked else {
         return;
     };
-    let place = write.place;
-    let read = model.drained(place);
+    let partition_ref = write.partition_ref;
+    let read = model.drained(partition_ref);
     let mut missing = Vec::new();
     for (offset, value) in (acked.base..).zip(write.values.iter()) {
         if read
@@ -82,27 +83,29 @@ fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdic
             Some(AllowedLoss::Trimmed) => {
                 verdict.allow("record deleted by retention or DeleteRecords")
             }
-            Some(AllowedLoss::Damaged) => verdict.allow("record of a damaged partition"),
-            Some(AllowedLoss::PastMark) => verdict.allow(past_checkpoint(model, place)),
+            Some(AllowedLoss::Corrupted) => verdict.allow("record of a damaged partition"),
+            Some(AllowedLoss::PastCheckpoint) => {
+                verdict.allow(past_checkpoint(model, partition_ref))
+            }
             Some(AllowedLoss::Beyond) => verdict.allow("record on a disk that broke every promise"),
             Some(AllowedLoss::Failover) => {
                 verdict.allow("record of a deposed leader that nobody else had")
             }
             Some(AllowedLoss::Unclean) => verdict.allow("record lost by an unclean election"),
-            None if waits(model, place, offset) => {
+            None if waits(model, partition_ref, offset) => {
                 verdict.allow("record that waits for a node that never comes back");
             }
             None if is_unreadable(model, write, offset) => {
                 verdict.allow("record of a partition that a lasting fault keeps unreadable");
             }
-            None if model.drained_bounds(place).is_none() => {
-                let copies = model.copies(place).iter();
-                let ends: Vec<_> = copies
+            None if model.drained_bounds(partition_ref).is_none() => {
+                let replicas = model.replicas(partition_ref).iter();
+                let ends: Vec<_> = replicas
                     .map(|(node, replica)| (node + 1, replica.safe.written))
                     .collect();
                 verdict.note_offset(Some(offset));
                 verdict.unknown("acknowledged values are found by the drain",
-                    format!("{} could not be drained; offset {offset} is acknowledged, and (broker, log end) is {ends:?}", model.places().partition(place)),
+                    format!("{} could not be drained; offset {offset} is acknowledged, and (broker, log end) is {ends:?}", model.partition_table().partition(partition_ref)),
                 );
                 return;
             }
@@ -119,7 +122,7 @@ fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdic
                 id.0,
                 write.acks.wire(),
                 acked.base,
-                model.places().partition(place)
+                model.partition_table().partition(partition_ref)
             ),
             format!(
                 "{} of {} values missing; first {value} at offset {offset}: the drain found {there:?} there, \
@@ -143,7 +146,7 @@ mod tests {
     use crate::{
         checker::bench::{Bench, REPLICATED, log_of_epochs, partition, sound},
         disk::StoredBatch,
-        history::Place,
+        history::PartitionRef,
         model::Guarantee,
         node::PartitionProbe,
     };
@@ -208,7 +211,7 @@ mod tests {
                 written: 1,
                 durable: None,
             };
-            bench.lose_power(&[(Place(0), vec![lost])].into());
+            bench.lose_power(&[(PartitionRef(0), vec![lost])].into());
             bench.drain(&[]);
             assert_eq!(bench.is_ok(), !durable);
             assert_eq!(bench.allowed(), u64::from(!durable));

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use super::NodeChange;
 use crate::{
     disk::{Disk, StoredBatch},
-    model::{METADATA_FOLDER, marks_from},
+    model::{METADATA_DIRECTORY, batches_from},
     node::Probe,
 };
 
@@ -60,7 +60,7 @@ impl Log {
         self.batches.truncate(durable.count());
         loop {
             let last = self.batches.last().copied();
-            let batches = marks_from(disk, METADATA_FOLDER, last.map_or(0, |held| held.base));
+            let batches = batches_from(disk, METADATA_DIRECTORY, last.map_or(0, |held| held.base));
             let mut batches = batches.iter().map(Held::of);
             match last {
                 Some(last) if !batches.next().is_some_and(|batch| batch.is(&last)) => {

@@ -150,7 +150,7 @@ pub enum NodeChange<'a> {
         loss: Loss,
     },
     /// A clean shutdown was requested.
-    StopAsked,
+    StopRequested,
     /// An fsync failed, and the page cache reverted to the disk's contents.
     LostDirty {
         /// Its logs before the failure.
@@ -165,7 +165,7 @@ pub enum NodeChange<'a> {
     /// It panicked or looped forever.
     Panicked(&'a str),
     /// One of its files was corrupted.
-    Damaged(&'a CorruptionSite),
+    Corrupted(&'a CorruptionSite),
     /// Its disk was replaced by an empty one.
     Wiped,
     /// Its disk acknowledged something that it did not do.
@@ -183,7 +183,7 @@ impl NodeChange<'_> {
     /// Whether the node returns with an empty metadata log and a new directory id.
     pub(crate) fn resets_voter(&self) -> bool {
         matches!(self, Self::Wiped)
-            || matches!(self, Self::Damaged(done) if done.path == crate::model::METADATA_FOLDER)
+            || matches!(self, Self::Corrupted(done) if done.path == crate::model::METADATA_DIRECTORY)
     }
 
     const fn destroys_data(&self) -> bool {
@@ -191,7 +191,7 @@ impl NodeChange<'_> {
             self,
             Self::LostPower { .. }
                 | Self::LostDirty { .. }
-                | Self::Damaged(_)
+                | Self::Corrupted(_)
                 | Self::Wiped
                 | Self::Restored { .. }
         )
@@ -209,9 +209,9 @@ impl NodeChange<'_> {
             | Self::Panicked(_) => true,
             Self::Started
             | Self::Ready
-            | Self::StopAsked
+            | Self::StopRequested
             | Self::LostDirty { .. }
-            | Self::Damaged(_)
+            | Self::Corrupted(_)
             | Self::Wiped
             | Self::Lied
             | Self::Restored { .. }
@@ -260,7 +260,7 @@ pub struct Finding {
     /// The event's sequence number in the run.
     pub step: u64,
     /// The expected behaviour.
-    pub promised: String,
+    pub guarantee: String,
     /// The observed behaviour.
     pub seen: String,
 }
@@ -268,7 +268,7 @@ pub struct Finding {
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} at {} (event {})", self.checker, self.at, self.step)?;
-        writeln!(f, "  promised: {}", self.promised)?;
+        writeln!(f, "  promised: {}", self.guarantee)?;
         write!(f, "  seen:     {}", self.seen)
     }
 }
@@ -324,8 +324,8 @@ impl<'a> Verdict<'a> {
     }
 
     /// Reports a violation.
-    pub fn fail(&mut self, promised: impl Into<String>, seen: impl Into<String>) {
-        let finding = self.finding(promised.into(), seen.into());
+    pub fn fail(&mut self, guarantee: impl Into<String>, seen: impl Into<String>) {
+        let finding = self.finding(guarantee.into(), seen.into());
         self.findings.failed.push(finding);
     }
 
@@ -333,11 +333,11 @@ impl<'a> Verdict<'a> {
     pub fn fail_at(
         &mut self,
         offset: impl Into<Option<i64>>,
-        promised: impl Into<String>,
+        guarantee: impl Into<String>,
         seen: impl Into<String>,
     ) {
         self.note_offset(offset.into());
-        self.fail(promised, seen);
+        self.fail(guarantee, seen);
     }
 
     fn note_offset(&mut self, offset: Option<i64>) {
@@ -369,8 +369,8 @@ impl<'a> Verdict<'a> {
     }
 
     /// The guarantee could not be checked and no fault explains why. This fails the run.
-    pub fn unknown(&mut self, promised: impl Into<String>, seen: impl Into<String>) {
-        let finding = self.finding(promised.into(), seen.into());
+    pub fn unknown(&mut self, guarantee: impl Into<String>, seen: impl Into<String>) {
+        let finding = self.finding(guarantee.into(), seen.into());
         if self.findings.unknown.len() < UNKNOWN_MAX
             && self.findings.unknown.last() != Some(&finding)
         {
@@ -393,12 +393,12 @@ impl<'a> Verdict<'a> {
         self.moment.at
     }
 
-    fn finding(&self, promised: String, seen: String) -> Finding {
+    fn finding(&self, guarantee: String, seen: String) -> Finding {
         Finding {
             checker: self.checker,
             at: self.moment.at,
             step: self.moment.step,
-            promised,
+            guarantee,
             seen,
         }
     }

@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use super::{Check, Checker, Phase, Seen, Verdict, log_bounds::is_deposed};
 use crate::{
     batch::SeenRecord,
-    history::{Note, Place},
+    history::{Note, PartitionRef},
     model::ReferenceModel,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct PollOrder {
-    positions: BTreeMap<(usize, Place), i64>,
+    positions: BTreeMap<(usize, PartitionRef), i64>,
     /// The highest log start offset that any client received.
-    starts: BTreeMap<Place, i64>,
+    starts: BTreeMap<PartitionRef, i64>,
 }
 
 impl Checker for PollOrder {
@@ -37,31 +37,35 @@ impl Checker for PollOrder {
             // The readers of the final read seek.
             _ if model.phase().0 == Phase::Drain => {}
             Note::Bounds {
-                place,
+                partition_ref,
                 start: Some(start),
                 ..
             } => {
-                let highest = self.starts.entry(place).or_default();
+                let highest = self.starts.entry(partition_ref).or_default();
                 *highest = start.max(*highest);
             }
-            Note::Reset { place, at }
-                if at < model.start(place)
-                    || model.first_lost(place).is_some_and(|lost| lost <= at) =>
+            Note::Reset { partition_ref, at }
+                if at < model.start(partition_ref)
+                    || model
+                        .first_lost(partition_ref)
+                        .is_some_and(|lost| lost <= at) =>
             {
-                self.positions.remove(&(client, place));
+                self.positions.remove(&(client, partition_ref));
             }
-            Note::Reset { place, .. } if cause.is_some_and(|it| is_deposed(model, place, &it)) => {
+            Note::Reset { partition_ref, .. }
+                if cause.is_some_and(|it| is_deposed(model, partition_ref, &it)) =>
+            {
                 verdict.allow(
                     "reader sent to the log start by a leader that did not know it was deposed",
                 );
-                self.positions.remove(&(client, place));
+                self.positions.remove(&(client, partition_ref));
             }
             Note::Polled {
-                place,
+                partition_ref,
                 from,
                 ref records,
                 ..
-            } => verdict.check(self.check(model, (client, place), from, records)),
+            } => verdict.check(self.check(model, (client, partition_ref), from, records)),
             _ => {}
         }
     }
@@ -71,31 +75,32 @@ impl PollOrder {
     fn check(
         &mut self,
         model: &ReferenceModel,
-        (client, place): (usize, Place),
+        (client, partition_ref): (usize, PartitionRef),
         from: i64,
         records: &[SeenRecord],
     ) -> Check {
         let position = match records.last() {
             // The end of a corrupt batch is unknown. inconsistent-offsets judges the corruption.
-            Some(last) if last.value.is_none() => self.positions.remove(&(client, place)),
-            last => self
-                .positions
-                .insert((client, place), last.map_or(from, |it| it.offset + 1)),
+            Some(last) if last.value.is_none() => self.positions.remove(&(client, partition_ref)),
+            last => self.positions.insert(
+                (client, partition_ref),
+                last.map_or(from, |it| it.offset + 1),
+            ),
         };
         let position = position.unwrap_or(from);
         let start = self
             .starts
-            .get(&place)
+            .get(&partition_ref)
             .copied()
             .unwrap_or(0)
-            .max(model.start(place));
+            .max(model.start(partition_ref));
         let name = if from < position {
             "nonmonotonic-poll"
         } else {
             "poll-skip"
         };
         ensure!((position..=position.max(start)).contains(&from), name: "a consumer neither skips nor rewinds",
-            "client {client} stood at {position} of {} and went on at {from}", model.places().partition(place));
+            "client {client} stood at {position} of {} and went on at {from}", model.partition_table().partition(partition_ref));
         Ok(())
     }
 }
@@ -111,7 +116,7 @@ mod tests {
     };
 
     const RESET: Note = Note::Reset {
-        place: Place(0),
+        partition_ref: PartitionRef(0),
         at: 2,
     };
 
@@ -132,12 +137,12 @@ mod tests {
         let mut records = records(0, &[1, 2]);
         records[1].value = None;
         bench.note(Note::Polled {
-            place: Place(0),
+            partition_ref: PartitionRef(0),
             from: 0,
             records,
             high_watermark: 9,
             log_start: 0,
-            asked: 0,
+            requested: 0,
         });
         bench.read(3, &[4]);
         assert!(bench.is_ok());
@@ -150,10 +155,10 @@ mod tests {
         let mut bench = Bench::new(PollOrder::default(), true);
         bench.read(0, &[1, 2]);
         bench.note(Note::Bounds {
-            place: Place(0),
+            partition_ref: PartitionRef(0),
             start: Some(4),
             end: None,
-            asked: 0,
+            requested: 0,
         });
         bench.read(4, &[5]);
         assert!(bench.is_ok());

@@ -52,8 +52,11 @@ impl ProbeDiff {
             self.metadata_end = probe.committed_metadata;
             self.checked.clear();
         }
-        let committed_end =
-            |replica: &PartitionProbe| replica.place.map(|place| model.committed_end(place));
+        let committed_end = |replica: &PartitionProbe| {
+            replica
+                .partition_ref
+                .map(|partition_ref| model.committed_end(partition_ref))
+        };
         let checked = self.checked.get_mut(&node).filter(|checked| {
             checked.probe.committed_metadata == probe.committed_metadata
                 && checked.probe.quorum == probe.quorum

@@ -10,7 +10,7 @@ use seedlog_core::event::Event;
 use super::{Checker, NodeChange, Seen, Verdict, lost_write::past_checkpoint};
 use crate::{
     disk::{Disk, StoredBatch},
-    history::Place,
+    history::PartitionRef,
     model::{self, LogView, ReferenceModel},
 };
 
@@ -18,9 +18,9 @@ use crate::{
 pub(super) struct RecoveryOracle {
     left: BTreeMap<usize, LogsAtExit>,
     /// Logs that a fault changed since they last opened. The exemption of a repaired log can end in the step in which it opens.
-    corrupted: BTreeSet<(usize, Place)>,
+    corrupted: BTreeSet<(usize, PartitionRef)>,
     /// Logs that opened in this step: start and end.
-    opened: Vec<(usize, Place, i64, i64)>,
+    opened: Vec<(usize, PartitionRef, i64, i64)>,
 }
 
 /// A node's logs when its process ended.
@@ -49,8 +49,8 @@ impl Checker for RecoveryOracle {
                         ..
                     },
             } => {
-                if let Some(place) = model.places().place(partition) {
-                    self.opened.push((*node, place, *start, *end));
+                if let Some(partition_ref) = model.partition_table().partition_ref(partition) {
+                    self.opened.push((*node, partition_ref, *start, *end));
                 }
             }
             // The Healing checker decides whether this is allowed.
@@ -58,22 +58,24 @@ impl Checker for RecoveryOracle {
                 node,
                 event: Event::ReplicaSetAside { partition, .. },
             } => {
-                if let Some((left, place)) =
-                    self.left.get_mut(node).zip(model.places().place(partition))
+                if let Some((left, partition_ref)) = self
+                    .left
+                    .get_mut(node)
+                    .zip(model.partition_table().partition_ref(partition))
                 {
-                    left.logs.remove(&place);
+                    left.logs.remove(&partition_ref);
                 }
             }
             Seen::Probe { node, disk, .. } => {
                 if let Some(left) = self.left.get_mut(node) {
-                    for place in model.replica_sets.removed_from(*node) {
-                        left.logs.remove(&place);
+                    for partition_ref in model.replica_sets.removed_from(*node) {
+                        left.logs.remove(&partition_ref);
                     }
                 }
                 let opened = std::mem::take(&mut self.opened);
-                for (opener, place, start, end) in opened {
+                for (opener, partition_ref, start, end) in opened {
                     if opener == *node && !model.is_beyond(opener) {
-                        self.compare(model, opener, (place, start, end), disk, verdict);
+                        self.compare(model, opener, (partition_ref, start, end), disk, verdict);
                     }
                 }
             }
@@ -98,13 +100,13 @@ impl RecoveryOracle {
             | NodeChange::GaveUp(_)
             | NodeChange::Panicked(_) => {
                 let left = LogsAtExit {
-                    logs: model::view(model.places(), disk),
+                    logs: model::view(model.partition_table(), disk),
                     by_power: false,
                 };
                 self.left.insert(node, left);
             }
             NodeChange::Restored { .. } => {
-                let logs = model::view(model.places(), disk);
+                let logs = model::view(model.partition_table(), disk);
                 self.left.insert(
                     node,
                     LogsAtExit {
@@ -116,13 +118,14 @@ impl RecoveryOracle {
             NodeChange::Wiped => {
                 self.left.remove(&node);
             }
-            NodeChange::Damaged(_) => {
-                let all = model.places().all();
-                let corrupt = all.filter(|place| model.is_corrupt_on(node, *place));
-                self.corrupted.extend(corrupt.map(|place| (node, place)));
+            NodeChange::Corrupted(_) => {
+                let all = model.partition_table().all();
+                let corrupt = all.filter(|partition_ref| model.is_corrupt_on(node, *partition_ref));
+                self.corrupted
+                    .extend(corrupt.map(|partition_ref| (node, partition_ref)));
             }
             NodeChange::Started
-            | NodeChange::StopAsked
+            | NodeChange::StopRequested
             | NodeChange::LostDirty { .. }
             | NodeChange::Ready
             | NodeChange::Lied
@@ -135,25 +138,26 @@ impl RecoveryOracle {
         &mut self,
         model: &ReferenceModel,
         node: usize,
-        (place, start, end): (Place, i64, i64),
+        (partition_ref, start, end): (PartitionRef, i64, i64),
         disk: &Disk,
         verdict: &mut Verdict<'_>,
     ) {
-        let is_corrupt = self.corrupted.remove(&(node, place)) || model.is_corrupt_on(node, place);
+        let is_corrupt = self.corrupted.remove(&(node, partition_ref))
+            || model.is_corrupt_on(node, partition_ref);
         let Some(LogsAtExit { logs, by_power }) = self.left.get_mut(&node) else {
             return;
         };
         let by_power = *by_power;
         // Only the first open is checked: the log changes after that.
-        let Some(left) = &logs.remove(&place) else {
+        let Some(left) = &logs.remove(&partition_ref) else {
             return;
         };
-        let name = model.places().partition(place);
+        let name = model.partition_table().partition(partition_ref);
         // Unsynced records after a corruption are not guaranteed.
-        let (only_synced, dropped) = (by_power || is_corrupt, model.local_start(place));
+        let (only_synced, dropped) = (by_power || is_corrupt, model.local_start(partition_ref));
         let prefix = contiguous_prefix(left, dropped, only_synced);
-        let mut now = model::view(model.places(), disk)
-            .remove(&place)
+        let mut now = model::view(model.partition_table(), disk)
+            .remove(&partition_ref)
             .unwrap_or_default();
         let there: BTreeSet<u64> = now.iter().map(|batch| batch.digest).collect();
         // A follower may have crashed while it dropped records that retention had deleted on its leader.
@@ -163,12 +167,12 @@ impl RecoveryOracle {
             // If a fault undid a truncation, the log may end inside the range of the batch that it lost.
             if truncated
                 && model
-                    .opened_past(node, place)
+                    .opened_past(node, partition_ref)
                     .is_some_and(|from| batch.last >= from)
             {
                 // With other replicas the record is fetched again, and lost-write demands it.
-                if model.promise(place).copies == 1 {
-                    verdict.allow(past_checkpoint(model, place));
+                if model.guarantee(partition_ref).replication_factor == 1 {
+                    verdict.allow(past_checkpoint(model, partition_ref));
                 }
                 return;
             }
@@ -206,9 +210,9 @@ impl RecoveryOracle {
             return;
         }
         // A truncation that was not synced may be undone.
-        now.retain(|batch| !model.was_written(place, batch.digest));
+        now.retain(|batch| !model.was_written(partition_ref, batch.digest));
         // The journal may restore a batch that its segment never kept.
-        now.retain(|batch| !model.was_appended(node, place, batch.digest));
+        now.retain(|batch| !model.was_appended(node, partition_ref, batch.digest));
         invented(left, &now, (start, end), |batch| {
             let (base, last) = (batch.base, batch.last);
             let seen = format!("node {node} {name}: offsets {base}..={last} were never there");
@@ -322,7 +326,7 @@ mod tests {
             path: format!("{}/00000000000000000000.log", partition()),
             at: 3,
         };
-        bench.node(NodeChange::Damaged(&done));
+        bench.node(NodeChange::Corrupted(&done));
         bench.event(opened(0, 10));
         bench.probe(sound());
         assert!(bench.is_ok());
@@ -359,7 +363,7 @@ mod tests {
             bench.lose_power(&before);
             if is_fault {
                 let path = format!("{}/00000000000000000000.log", partition());
-                bench.node(NodeChange::Damaged(&crate::disk::CorruptionSite {
+                bench.node(NodeChange::Corrupted(&crate::disk::CorruptionSite {
                     path,
                     at: 0,
                 }));

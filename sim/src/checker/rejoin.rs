@@ -35,7 +35,7 @@ impl Checker for Rejoin {
                 state.failed_starts = 0;
                 state.words = None;
             }
-            NodeChange::Damaged(done) => state.corrupted |= !is_rebuilt(&done.path),
+            NodeChange::Corrupted(done) => state.corrupted |= !is_rebuilt(&done.path),
             NodeChange::Wiped => state.corrupted |= model.is_quorum_exempt(*node),
             NodeChange::Lied => state.corrupted = true,
             NodeChange::GaveUp(words) => {
@@ -81,7 +81,7 @@ impl Checker for Rejoin {
             NodeChange::Started
             | NodeChange::Crashed
             | NodeChange::LostPower { .. }
-            | NodeChange::StopAsked
+            | NodeChange::StopRequested
             | NodeChange::Stopped
             | NodeChange::Panicked(_) => state.ready = false,
         }
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn stop_without_an_end_is_rejected() {
         let mut bench = Bench::new(Rejoin::default(), true);
-        bench.node(NodeChange::StopAsked);
+        bench.node(NodeChange::StopRequested);
         bench.node(NodeChange::StopOverdue);
         assert!(bench.rejects("had to be killed"));
     }
@@ -146,7 +146,7 @@ mod tests {
     fn named_fatal_error_is_accepted_after_corruption() {
         let mut bench = Bench::new(Rejoin::default(), true);
         let done = CorruptionSite::new("meta.properties", 3);
-        bench.node(NodeChange::Damaged(&done));
+        bench.node(NodeChange::Corrupted(&done));
         bench.node(NodeChange::Started);
         bench.node(NodeChange::GaveUp("meta.properties is unreadable"));
         bench.judge();
@@ -157,7 +157,7 @@ mod tests {
     fn corrupt_index_does_not_excuse_a_failed_restart() {
         let mut bench = Bench::new(Rejoin::default(), true);
         let done = CorruptionSite::new("t-0/00000000000000000000.timeindex", 3);
-        bench.node(NodeChange::Damaged(&done));
+        bench.node(NodeChange::Corrupted(&done));
         bench.node(NodeChange::Started);
         bench.node(NodeChange::GaveUp("quorum-state is from an older disk"));
         bench.judge();

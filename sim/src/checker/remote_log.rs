@@ -3,7 +3,7 @@
 use super::{Check, Checker, Seen, Verdict};
 use crate::{
     disk::Disk,
-    history::{Note, Place},
+    history::{Note, PartitionRef},
     model::{ReferenceModel, uploads::Uploads},
     node::PartitionProbe,
 };
@@ -26,15 +26,15 @@ impl Checker for RemoteLog {
         if let Seen::Note {
             note:
                 &Note::Bounds {
-                    place,
+                    partition_ref,
                     start: Some(start),
                     ..
                 },
             ..
         } = *seen
-            && Uploads::of(model, place).committed_end() > 0
+            && Uploads::of(model, partition_ref).committed_end() > 0
         {
-            verdict.check(check_start(model, place, start));
+            verdict.check(check_start(model, partition_ref, start));
         }
         if let Seen::Probe { probe, .. } = seen {
             let mut leaders = probe.partitions.iter().filter(|it| it.leads && !it.offline);
@@ -45,9 +45,9 @@ impl Checker for RemoteLog {
     fn see_disks(&mut self, model: &ReferenceModel, _disks: &[&Disk], verdict: &mut Verdict<'_>) {
         verdict.check(
             model
-                .places()
+                .partition_table()
                 .all()
-                .try_for_each(|place| check(model, place)),
+                .try_for_each(|partition_ref| check(model, partition_ref)),
         );
     }
 }
@@ -55,7 +55,7 @@ impl Checker for RemoteLog {
 /// Two logs that have the same leader epoch at an offset are equal up to it, so the last common offset decides.
 fn check_overlap(model: &ReferenceModel, leader: &PartitionProbe) -> Check {
     let Some(remote) = leader
-        .place
+        .partition_ref
         .and_then(|it| Uploads::of(model, it).segments().next_back())
     else {
         return Ok(());
@@ -71,17 +71,17 @@ fn check_overlap(model: &ReferenceModel, leader: &PartitionProbe) -> Check {
     Ok(())
 }
 
-fn check_start(model: &ReferenceModel, place: Place, start: i64) -> Check {
-    ensure!(start <= model.deletable(place) || model.is_beyond_any(), at model.deletable(place), NAME: "records are deleted only by retention or DeleteRecords",
-        "{} starts at {start}, but only offsets below {} may be deleted", model.places().partition(place), model.deletable(place));
+fn check_start(model: &ReferenceModel, partition_ref: PartitionRef, start: i64) -> Check {
+    ensure!(start <= model.deletable(partition_ref) || model.is_beyond_any(), at model.deletable(partition_ref), NAME: "records are deleted only by retention or DeleteRecords",
+        "{} starts at {start}, but only offsets below {} may be deleted", model.partition_table().partition(partition_ref), model.deletable(partition_ref));
     Ok(())
 }
 
-pub(crate) fn check(model: &ReferenceModel, place: Place) -> Check {
-    if model.places().is_gone(place) || model.is_beyond_any() {
+pub(crate) fn check(model: &ReferenceModel, partition_ref: PartitionRef) -> Check {
+    if model.partition_table().is_gone(partition_ref) || model.is_beyond_any() {
         return Ok(());
     }
-    let uploads = Uploads::of(model, place);
+    let uploads = Uploads::of(model, partition_ref);
     let (start, end) = (
         uploads.committed_start,
         uploads.committed_end().max(uploads.local_start),
@@ -92,6 +92,6 @@ pub(crate) fn check(model: &ReferenceModel, place: Place) -> Check {
         _ => uploads.first_unwritten(start),
     };
     ensure!(missing >= end, at missing, NAME: "the object store has every record of the remote log",
-        "no object has offset {missing} of {}, whose remote log is {start}..{end}", model.places().partition(place));
-    check_start(model, place, start)
+        "no object has offset {missing} of {}, whose remote log is {start}..{end}", model.partition_table().partition(partition_ref));
+    check_start(model, partition_ref, start)
 }

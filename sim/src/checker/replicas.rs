@@ -9,14 +9,14 @@ use seedlog_core::ids::Epoch;
 use super::{Check, Checker, NodeChange, Seen, Verdict};
 use crate::{
     disk::{Disk, StoredBatch},
-    history::Place,
-    model::{ReferenceModel, marks_from},
+    history::PartitionRef,
+    model::{ReferenceModel, batches_from},
     node::PartitionProbe,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
-    checked: BTreeMap<(usize, Place), Checked>,
+    checked: BTreeMap<(usize, PartitionRef), Checked>,
 }
 
 /// How far a replica has been checked.
@@ -45,29 +45,37 @@ impl Checker for Replicas {
         match *seen {
             Seen::Probe { node, probe, disk } => {
                 verdict.check(model.replica_sets.violation.clone().map_or(Ok(()), Err));
-                for place in model.replica_sets.removed_from(node) {
-                    self.checked.entry((node, place)).or_default().held = 0;
+                for partition_ref in model.replica_sets.removed_from(node) {
+                    self.checked.entry((node, partition_ref)).or_default().held = 0;
                 }
                 for probe in probe.partitions.iter().filter(|it| !it.offline) {
-                    if let Some(place) = probe.place.filter(|it| model.promise(*it).copies > 1) {
+                    if let Some(partition_ref) = probe
+                        .partition_ref
+                        .filter(|it| model.guarantee(*it).replication_factor > 1)
+                    {
                         let replica = Replica {
                             model,
                             node,
-                            place,
+                            partition_ref,
                             probe,
                             disk,
                         };
-                        replica.check(self.checked.entry((node, place)).or_default(), verdict);
+                        replica.check(
+                            self.checked.entry((node, partition_ref)).or_default(),
+                            verdict,
+                        );
                     }
                 }
             }
             Seen::Node { node, change, disk } => {
                 let is_start = matches!(change, NodeChange::Started);
-                for ((_, place), checked) in
+                for ((_, partition_ref), checked) in
                     self.checked.iter_mut().filter(|(key, _)| key.0 == node)
                 {
                     // A failed fsync may have taken the topic id of a log that was never flushed, and with it the replica.
-                    if change.destroys_data() || is_start && !model.places().is_own(*place, disk) {
+                    if change.destroys_data()
+                        || is_start && !model.partition_table().is_own(*partition_ref, disk)
+                    {
                         checked.held = 0;
                     }
                     if is_start {
@@ -83,7 +91,7 @@ impl Checker for Replicas {
 struct Replica<'a> {
     model: &'a ReferenceModel,
     node: usize,
-    place: Place,
+    partition_ref: PartitionRef,
     probe: &'a PartitionProbe,
     disk: &'a Disk,
 }
@@ -93,7 +101,7 @@ impl Replica<'_> {
         let Self {
             model,
             node,
-            place,
+            partition_ref,
             probe,
             ..
         } = *self;
@@ -102,11 +110,11 @@ impl Replica<'_> {
             partition_epoch: probe.partition_epoch,
             metadata_end: model.health.of(node).metadata_end,
             high_watermark: probe.high_watermark,
-            compared: probe.high_watermark.min(model.committed_end(place)),
-            held: model.holds(node, place),
+            compared: probe.high_watermark.min(model.committed_end(partition_ref)),
+            held: model.holds(node, partition_ref),
         };
         let before = std::mem::replace(checked, now);
-        let leads = probe.leads && model.agreed_epoch(place) <= now.led_in;
+        let leads = probe.leads && model.agreed_epoch(partition_ref) <= now.led_in;
         let is_elected = leads && before.led_in != now.led_in;
         let mut report = |check: Check| {
             verdict.check(check.map_err(|it| {
@@ -121,7 +129,7 @@ impl Replica<'_> {
         if is_elected {
             report(self.check_leader());
         }
-        if model.is_intact(node, place) {
+        if model.is_intact(node, partition_ref) {
             report(self.check_truncation(before.held));
             report(self.check_batches(before.compared, now.compared));
         }
@@ -134,9 +142,12 @@ impl Replica<'_> {
     }
 
     fn batches(&self, from: i64) -> Vec<StoredBatch> {
-        marks_from(
+        batches_from(
             self.disk,
-            &self.model.places().folder(self.place),
+            &self
+                .model
+                .partition_table()
+                .directory_name(self.partition_ref),
             from.max(self.probe.start),
         )
     }
@@ -144,15 +155,15 @@ impl Replica<'_> {
     fn check_min_isr(&self, metadata_end: i64) -> Check {
         let (isr, min_isr) = (
             &self.probe.isr,
-            self.model.min_isr(self.place, metadata_end).0,
+            self.model.min_isr(self.partition_ref, metadata_end).0,
         );
         ensure!(isr.len() >= min_isr, "MinIsrCommit": "a commit needs the configured min ISR", "{isr:?} are fewer than {min_isr}");
         Ok(())
     }
 
     fn check_matching(&self) -> Check {
-        let mismatch = self.model.mismatch(self.place).unwrap_or_default();
-        ensure!(mismatch.is_empty(), at self.model.mismatch_offset(self.place), "LogMatching": "logs that share an epoch and an offset are equal up to there", "{mismatch}");
+        let mismatch = self.model.mismatch(self.partition_ref).unwrap_or_default();
+        ensure!(mismatch.is_empty(), at self.model.mismatch_offset(self.partition_ref), "LogMatching": "logs that share an epoch and an offset are equal up to there", "{mismatch}");
         Ok(())
     }
 
@@ -160,13 +171,13 @@ impl Replica<'_> {
         let Self {
             model,
             node,
-            place,
+            partition_ref,
             probe,
             ..
         } = *self;
-        let is_unclean = model.has_gap(node, place)
+        let is_unclean = model.has_gap(node, partition_ref)
             || model
-                .unclean_elections(place)
+                .unclean_elections(partition_ref)
                 .contains_key(&probe.leader_epoch);
         let name = if is_unclean {
             "UncleanExclusion"
@@ -175,12 +186,12 @@ impl Replica<'_> {
         };
         let mut own = self.batches(0).into_iter();
         for batch in model
-            .committed(place)
+            .committed(partition_ref)
             .iter()
             .filter(|it| it.last >= probe.start)
         {
             // Corruption inside a log shows only when it is read.
-            let is_held = if model.is_intact(node, place) {
+            let is_held = if model.is_intact(node, partition_ref) {
                 own.any(|it| batch.is(&it))
             } else {
                 batch.last < probe.end
@@ -193,33 +204,37 @@ impl Replica<'_> {
     fn check_truncation(&self, held: i64) -> Check {
         let Self {
             model,
-            place,
+            partition_ref,
             probe,
             ..
         } = *self;
         // A replica outside the ISR may still follow a deposed leader, which lacks what its successor committed.
         let (held, end) = (
-            held.min(model.committed_under(place, probe.leader_epoch)),
+            held.min(model.committed_under(partition_ref, probe.leader_epoch)),
             probe.end,
         );
-        ensure!(held <= end.max(model.local_start(place)), at end, "TruncBelowHW": "a replica never truncates committed records",
+        ensure!(held <= end.max(model.local_start(partition_ref)), at end, "TruncBelowHW": "a replica never truncates committed records",
             "the log ends at {end} now, and held committed records up to {held}");
         Ok(())
     }
 
     fn check_batches(&self, from: i64, until: i64) -> Check {
-        let Self { model, place, .. } = *self;
+        let Self {
+            model,
+            partition_ref,
+            ..
+        } = *self;
         // A replica keeps records that left the log until a leader makes it truncate.
-        let until = until.min(model.first_lost(place).unwrap_or(until));
+        let until = until.min(model.first_lost(partition_ref).unwrap_or(until));
         if from >= until {
             return Ok(());
         }
         for batch in self
-            .batches(from.max(model.local_start(place)))
+            .batches(from.max(model.local_start(partition_ref)))
             .iter()
             .take_while(|it| it.last < until)
         {
-            let committed = model.committed_at(place, batch.base);
+            let committed = model.committed_at(partition_ref, batch.base);
             ensure!(committed.is_none_or(|it| it.is(batch)), at batch.base, "CommittedAgreement": "replicas are equal below their high watermarks",
                 "offsets {}..={} of epoch {} differ from {committed:?}", batch.base, batch.last, batch.leader_epoch);
             let epochs = &self.probe.epochs;
@@ -234,22 +249,25 @@ impl Replica<'_> {
     fn check_isr(&self, has_committed: bool) -> Check {
         let Self {
             model,
-            place,
+            partition_ref,
             probe,
             ..
         } = *self;
-        let (start, committed) = (model.local_start(place), model.committed_end(place));
+        let (start, committed) = (
+            model.local_start(partition_ref),
+            model.committed_end(partition_ref),
+        );
         let isr = model
-            .agreed_epoch(place)
-            .and_then(|epoch| model.isr_under(place, epoch));
+            .agreed_epoch(partition_ref)
+            .and_then(|epoch| model.isr_under(partition_ref, epoch));
         for &member in isr.iter().flat_map(|isr| &isr.members) {
             // The controller learns of a loss when the broker registers again.
-            let is_unreported = model.has_gap(member, place)
+            let is_unreported = model.has_gap(member, partition_ref)
                 && (!model.health.of(member).is_ready() || model.has_lost_dirty_pages(member));
             let Some(log) = model
-                .copies(place)
+                .replicas(partition_ref)
                 .get(&member)
-                .filter(|_| model.is_intact(member, place) && !is_unreported)
+                .filter(|_| model.is_intact(member, partition_ref) && !is_unreported)
             else {
                 continue;
             };
@@ -267,7 +285,7 @@ impl Replica<'_> {
             };
             ensure!(end >= committed, at end, (name()): "every ISR member has all committed records",
                 "broker {broker} is in the ISR and ends at {end}, below {committed}");
-            let safe = log.safe.by(model.counts_flushed(place)).max(start);
+            let safe = log.safe.by(model.counts_flushed(partition_ref)).max(start);
             ensure!(!has_committed || safe >= probe.high_watermark, at safe, "AckHonest": "a committed record meets the flush policy on every ISR member",
                 "the high watermark is {}, but broker {broker} has it up to {safe}", probe.high_watermark);
         }

@@ -41,7 +41,7 @@ impl Checker for RequestLiveness {
                         what,
                         node,
                         connected,
-                        asked,
+                        requested,
                     },
                 ..
             } => {
@@ -50,9 +50,9 @@ impl Checker for RequestLiveness {
                 let since = self.ready_since.unwrap_or(SimTime::NEVER).max(since);
                 // A connection that went half-open before the heal stays so, and its unaware end keeps sending.
                 let is_sound = SimTime::from_nanos(*connected) > since;
-                let asked = SimTime::from_nanos(*asked);
+                let requested = SimTime::from_nanos(*requested);
                 let is_there = !model.is_left_behind(*node);
-                if calm && is_there && is_sound && asked > since.plus_millis(GRACE_MS) {
+                if calm && is_there && is_sound && requested > since.plus_millis(GRACE_MS) {
                     verdict.fail(
                         "a healed cluster answers every request within its limit",
                         format!("client {client}: {what}"),
@@ -64,16 +64,19 @@ impl Checker for RequestLiveness {
     }
 
     fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
-        let is_excused =
-            |place| model.is_offline(place) || model.is_beyond_any() || !model.can_go_on(place);
+        let is_excused = |partition_ref| {
+            model.is_offline(partition_ref)
+                || model.is_beyond_any()
+                || !model.can_go_on(partition_ref)
+        };
         for (id, write) in model.writes() {
-            if !write.settled && !is_excused(write.place) {
+            if !write.settled && !is_excused(write.partition_ref) {
                 verdict.fail(
                     "a retrying producer gets a definite answer once the faults are over",
                     format!(
                         "write {} to {} invoked at {}, sent {} times: {:?}",
                         id.0,
-                        model.places().partition(write.place),
+                        model.partition_table().partition(write.partition_ref),
                         write.invoked,
                         write.transmissions,
                         write.outcome
@@ -82,15 +85,15 @@ impl Checker for RequestLiveness {
                 return;
             }
         }
-        for place in model.places().of_clients() {
-            let drained = model.drained_bounds(place).is_some();
-            if !drained && !is_excused(place) {
+        for partition_ref in model.partition_table().of_clients() {
+            let drained = model.drained_bounds(partition_ref).is_some();
+            if !drained && !is_excused(partition_ref) {
                 verdict.fail(
                     "a healed cluster lets every partition be read to its high watermark",
                     format!(
                         "{} could not be drained; last error {:?}",
-                        model.places().partition(place),
-                        model.unreadable(place)
+                        model.partition_table().partition(partition_ref),
+                        model.unreadable(partition_ref)
                     ),
                 );
             }
@@ -132,11 +135,11 @@ mod tests {
 
     #[test]
     fn request_timeout_counts_only_in_a_healed_cluster() {
-        let overdue = |connected_ms, asked_ms| Note::Overdue {
+        let overdue = |connected_ms, requested_ms| Note::Overdue {
             what: "no answer".to_owned(),
             node: 0,
             connected: SimTime::from_millis(connected_ms).as_nanos(),
-            asked: SimTime::from_millis(asked_ms).as_nanos(),
+            requested: SimTime::from_millis(requested_ms).as_nanos(),
         };
         let mut bench = Bench::new(RequestLiveness::default(), true);
         bench.phase(Phase::Safety);

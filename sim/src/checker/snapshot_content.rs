@@ -11,7 +11,7 @@ use seedlog_core::{
 use super::{Checker, Seen, Verdict};
 use crate::{
     disk::Disk,
-    model::{METADATA_FOLDER, ReferenceModel, metadata_records},
+    model::{METADATA_DIRECTORY, ReferenceModel, metadata_records},
 };
 
 #[derive(Debug, Default)]
@@ -74,7 +74,7 @@ impl SnapshotContent {
 }
 
 fn read_snapshot(disk: &Disk, end: i64) -> Option<MetadataImage> {
-    let prefix = format!("{METADATA_FOLDER}/{end:020}-");
+    let prefix = format!("{METADATA_DIRECTORY}/{end:020}-");
     let (_, file) = disk
         .files()
         .into_iter()

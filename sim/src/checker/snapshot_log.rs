@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Checker, Seen, Verdict};
 use crate::{
-    model::{METADATA_FOLDER, ReferenceModel, marks_from},
+    model::{METADATA_DIRECTORY, ReferenceModel, batches_from},
     node::QuorumProbe,
 };
 
@@ -63,7 +63,7 @@ impl Checker for SnapshotLog {
                 ),
             );
         }
-        let batches = marks_from(disk, METADATA_FOLDER, log_start);
+        let batches = batches_from(disk, METADATA_DIRECTORY, log_start);
         let hole = batches
             .windows(2)
             .find(|pair| pair[0].last + 1 != pair[1].base);

@@ -9,7 +9,7 @@ use crate::{
     batch::SeenRecord,
     disk::Disk,
     flushed_offsets,
-    history::{Note, Place},
+    history::{Note, PartitionRef},
     model::ReferenceModel,
     node::Probe,
     partition_table,
@@ -18,7 +18,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct TopicIdentity {
     /// Open logs whose directories were checked since their process started.
-    looked: BTreeSet<(usize, Place)>,
+    looked: BTreeSet<(usize, PartitionRef)>,
     /// Directories that were set aside in this step.
     aside: Vec<(usize, TopicPartition)>,
 }
@@ -36,7 +36,7 @@ impl Checker for TopicIdentity {
         match seen {
             Seen::Event {
                 node,
-                event: Event::FolderPutAside { partition, .. },
+                event: Event::DirectorySetAside { partition, .. },
             } => self.aside.push((*node, partition.clone())),
             Seen::Probe { node, probe, disk } => {
                 for (by, directory) in std::mem::take(&mut self.aside) {
@@ -48,9 +48,14 @@ impl Checker for TopicIdentity {
             }
             Seen::Note {
                 client,
-                note: Note::Polled { place, records, .. },
+                note:
+                    Note::Polled {
+                        partition_ref,
+                        records,
+                        ..
+                    },
                 ..
-            } => read(model, *client, *place, records, verdict),
+            } => read(model, *client, *partition_ref, records, verdict),
             Seen::Node { node, change, .. } if change.ends_process() => {
                 self.looked.retain(|(known, _)| known != node);
                 self.aside.retain(|(known, _)| known != node);
@@ -69,15 +74,18 @@ impl TopicIdentity {
         verdict: &mut Verdict<'_>,
     ) {
         for partition in probe.partitions.iter().filter(|p| !p.offline) {
-            let Some(place) = partition.place else {
+            let Some(partition_ref) = partition.partition_ref else {
                 continue;
             };
-            if !self.looked.insert((node, place)) {
+            if !self.looked.insert((node, partition_ref)) {
                 continue;
             }
             let named =
                 flushed_offsets::topic_of(disk, &partition_table::real(&partition.partition));
-            let own = model.places().topic_id(place).map(|id| id.to_string());
+            let own = model
+                .partition_table()
+                .topic_id(partition_ref)
+                .map(|id| id.to_string());
             if let (Some(named), Some(own)) = (named, own)
                 && named != own
             {
@@ -102,14 +110,15 @@ fn put_aside(
     (probe, disk): (&Probe, &Disk),
     verdict: &mut Verdict<'_>,
 ) {
-    let places = model.places();
+    let partition_table = model.partition_table();
     let owner = flushed_offsets::topic_of(disk, directory);
-    let owner = owner.and_then(|topic_id| places.named_by(topic_id, directory.partition));
-    let is_removed = |owner| places.is_gone(owner) || model.replica_sets.is_removed(node, owner);
+    let owner = owner.and_then(|topic_id| partition_table.named_by(topic_id, directory.partition));
+    let is_removed =
+        |owner| partition_table.is_gone(owner) || model.replica_sets.is_removed(node, owner);
     let Some(owner) = owner.filter(|owner| !is_removed(*owner)) else {
         return;
     };
-    let name = places.partition(owner);
+    let name = partition_table.partition(owner);
     let mut assigned = probe.assigned.iter();
     if assigned.any(|assigned| assigned.partition == *name) {
         verdict.fail(
@@ -122,23 +131,23 @@ fn put_aside(
 fn read(
     model: &ReferenceModel,
     client: usize,
-    place: Place,
+    partition_ref: PartitionRef,
     records: &[SeenRecord],
     verdict: &mut Verdict<'_>,
 ) {
     for record in records {
         let home = record.value.and_then(|value| model.home_of(value));
         if let (Some(value), Some(home)) = (record.value, home)
-            && home != place
+            && home != partition_ref
         {
-            let places = model.places();
+            let partition_table = model.partition_table();
             verdict.fail_at(
                 record.offset,
-                format!("{value} was written to {}", places.partition(home)),
+                format!("{value} was written to {}", partition_table.partition(home)),
                 format!(
                     "client {client} reads it at offset {} of {}",
                     record.offset,
-                    places.partition(place)
+                    partition_table.partition(partition_ref)
                 ),
             );
             return;
@@ -160,14 +169,14 @@ mod tests {
         node::PartitionProbe,
     };
 
-    fn polled(place: Place, value: u64) -> Note {
+    fn polled(partition_ref: PartitionRef, value: u64) -> Note {
         Note::Polled {
-            place,
+            partition_ref,
             from: 0,
             records: records(0, &[value]),
             high_watermark: 1,
             log_start: 0,
-            asked: 0,
+            requested: 0,
         }
     }
 
@@ -201,9 +210,9 @@ mod tests {
         let mut bench = Bench::new(TopicIdentity::default(), true);
         bench.write(1, Acks::All, 1);
         bench.ack(1, 0);
-        bench.note(polled(Place(0), 1));
+        bench.note(polled(PartitionRef(0), 1));
         let new = bench.recreate();
-        bench.note(polled(Place(0), 1));
+        bench.note(polled(PartitionRef(0), 1));
         assert!(bench.is_ok());
         bench.note(polled(new, 1));
         assert!(bench.rejects("offset 0 of t~2-0"));
@@ -215,13 +224,13 @@ mod tests {
             let mut bench = Bench::new(TopicIdentity::default(), true);
             with_old_directory(&mut bench);
             let new = bench.recreate();
-            let (place, topic_id) = if is_new {
+            let (partition_ref, topic_id) = if is_new {
                 (new, NEW_ID)
             } else {
-                (Place(0), OLD_ID)
+                (PartitionRef(0), OLD_ID)
             };
             bench.probe(PartitionProbe {
-                place: Some(place),
+                partition_ref: Some(partition_ref),
                 topic_id,
                 ..sound()
             });
@@ -231,9 +240,9 @@ mod tests {
 
     #[test]
     fn log_that_nobody_deleted_is_not_put_aside() {
-        let aside = || Event::FolderPutAside {
+        let aside = || Event::DirectorySetAside {
             partition: partition(),
-            folder: FilePath::root(LogDirId(0)).join("t-0.00-stray"),
+            directory: FilePath::root(LogDirId(0)).join("t-0.00-stray"),
             topic_id: None,
         };
         for is_deleted in [true, false] {

@@ -4,7 +4,7 @@ use super::{ClientId, Cluster, brokers, inject::Effect};
 use crate::{
     admin_operation::Order,
     client::ClientInput,
-    history::Place,
+    history::PartitionRef,
     plan::{Audit, Fault},
     random::Stream,
     scenario::ENABLE_STORE,
@@ -15,7 +15,7 @@ use crate::{
 impl Cluster {
     /// Starts an admin client. The operation counts as effective once it succeeds.
     pub(super) fn order(&mut self, order: &Order) -> Effect {
-        let Some((target, number, stream)) = self.new_admin_client(order.place()) else {
+        let Some((target, number, stream)) = self.new_admin_client(order.partition_ref()) else {
             return Effect::None;
         };
         let command = AdminCommand::new(number, brokers(self), order.clone(), target, stream);
@@ -24,10 +24,11 @@ impl Cluster {
     }
 
     /// Starts an admin client that deletes and recreates a topic.
-    pub(super) fn recreate(&mut self, place: usize, pause_ms: u64) -> Effect {
+    pub(super) fn recreate(&mut self, partition_ref: usize, pause_ms: u64) -> Effect {
         // With one broker, clients request no topic ids and could not distinguish the two topics.
         let nodes = brokers(self);
-        let Some((target, number, stream)) = self.new_admin_client(place).filter(|_| nodes > 1)
+        let Some((target, number, stream)) =
+            self.new_admin_client(partition_ref).filter(|_| nodes > 1)
         else {
             return Effect::None;
         };
@@ -44,10 +45,10 @@ impl Cluster {
     pub(crate) fn audit(
         &mut self,
         audit: Audit,
-        place: usize,
+        partition_ref: usize,
         must_complete: bool,
     ) -> Option<ClientId> {
-        let (target, number, stream) = self.new_admin_client(place)?;
+        let (target, number, stream) = self.new_admin_client(partition_ref)?;
         let nodes = brokers(self);
         let model = self.checkers.model_mut();
         if audit == Audit::Voters {
@@ -59,19 +60,19 @@ impl Cluster {
                 .faults
                 .iter()
                 .any(|fault| changes_voters(&fault.planned.what));
-        let places = self.checkers.ghost().places();
-        let name = |place| Target::new(places, place).topic;
+        let partition_table = self.checkers.model().partition_table();
+        let name = |partition_ref| Target::new(partition_table, partition_ref).topic;
         let plan = AuditPlan {
             audit,
             number,
             nodes,
-            voters: self.checkers.ghost().voters.clone(),
+            voters: self.checkers.model().voters.clone(),
             has_fixed_voters,
             target,
             must_complete,
             first_epoch: self.hosts[0].seat.config.planted.first_epoch(),
             clock_spread_ms: super::clock_budget::spread_ms(self),
-            topics: places.all().map(name).collect(),
+            topics: partition_table.all().map(name).collect(),
             has_store: (self.hosts[0].seat.config.properties).contains_key(ENABLE_STORE),
             downloaded: self.transfers.downloaded.clone(),
         };
@@ -87,10 +88,10 @@ impl Cluster {
     }
 
     /// Allocates the target, number and random stream of a new admin client. The partition index wraps around.
-    fn new_admin_client(&mut self, place: usize) -> Option<(Target, usize, Stream)> {
-        let places = self.checkers.ghost().places();
-        let place = place.checked_rem(places.len())?;
-        let target = Target::new(places, Place(place));
+    fn new_admin_client(&mut self, partition_ref: usize) -> Option<(Target, usize, Stream)> {
+        let partition_table = self.checkers.model().partition_table();
+        let partition_ref = partition_ref.checked_rem(partition_table.len())?;
+        let target = Target::new(partition_table, PartitionRef(partition_ref));
         self.orders += 1;
         let stream = u64::try_from(self.orders).unwrap_or(u64::MAX);
         let stream = self.streams.numbered("order", stream);

@@ -215,22 +215,28 @@ impl Cluster {
     fn note(&mut self, client: usize, note: &Note) {
         self.trace_line(|| match note {
             Note::Polled {
-                place,
+                partition_ref,
                 from,
                 records,
                 high_watermark,
                 ..
-            } => What::Read(client, place.0, *from, records.len(), *high_watermark),
+            } => What::Read(
+                client,
+                partition_ref.0,
+                *from,
+                records.len(),
+                *high_watermark,
+            ),
             other => What::Note(client, Box::new(other.clone())),
         });
         match note {
             Note::Transmitted { .. } => self.writes_under_way += 1,
-            Note::Answered { outcome, .. } => {
+            Note::Responded { outcome, .. } => {
                 self.writes_under_way = self.writes_under_way.saturating_sub(1);
                 match outcome {
                     Outcome::Ok(_) => self.tally.acknowledged += 1,
                     Outcome::Failed(code) | Outcome::Unknown(code) => {
-                        *self.tally.refusals.entry(*code).or_default() += 1;
+                        *self.tally.rejections.entry(*code).or_default() += 1;
                     }
                 }
             }

@@ -33,7 +33,7 @@ const COMPARISON_MS: u64 = 2_000;
 const STALL_BESIDE_LINK_MS_MAX: u64 = 250;
 
 fn exceeds_tolerance(cluster: &Cluster, by_ms: i64) -> bool {
-    by_ms.abs() > cluster.checkers.ghost().health.clocks.tolerance_ms
+    by_ms.abs() > cluster.checkers.model().health.clocks.tolerance_ms
 }
 
 /// Returns whether a node's clock may be `off_ms` ahead from now on, and reserves that for it.
@@ -86,7 +86,7 @@ pub(super) fn step(cluster: &mut Cluster, node: usize, fault: ClockFault) -> boo
 
 /// Corrects a clock that nothing could contradict in the process that is about to start.
 pub(super) fn before_start(cluster: &mut Cluster, node: usize) {
-    let (now, is_strict) = (cluster.now(), cluster.checkers.ghost().is_strict());
+    let (now, is_strict) = (cluster.now(), cluster.checkers.model().is_strict());
     if cluster.hosts[node].incarnation == 0 {
         let clock = &cluster.hosts[node].clock;
         let skew_ms = clock.read_right(now) - true_ms(now);
@@ -120,7 +120,7 @@ pub(super) fn restore_expiry(cluster: &mut Cluster) -> Vec<usize> {
     let mut wrong: Vec<usize> = (0..nodes)
         .filter(|node| exceeds_tolerance(cluster, error_ms(*node)))
         .collect();
-    if cluster.checkers.ghost().is_strict() || 2 * wrong.len() < nodes {
+    if cluster.checkers.model().is_strict() || 2 * wrong.len() < nodes {
         let brokers = super::brokers(cluster);
         wrong.retain(|node| *node < brokers && error_ms(*node) < 0 && awaits_expiry(cluster));
     }
@@ -155,7 +155,7 @@ pub(super) fn observe(cluster: &mut Cluster, node: usize) {
 
 /// Whether a node, a quorum and most of all nodes have been healthy for long enough to compare their clocks.
 fn reaches_majority(cluster: &Cluster, node: usize) -> bool {
-    let (model, nodes) = (cluster.checkers.ghost(), cluster.hosts.len());
+    let (model, nodes) = (cluster.checkers.model(), cluster.hosts.len());
     let is_healthy = |node: usize| {
         let since = model.health.of(node).healthy_since();
         since.plus_millis(COMPARISON_MS) <= cluster.now()
@@ -181,6 +181,6 @@ fn see_error(cluster: &mut Cluster, node: usize) {
 pub(crate) fn spread_ms(cluster: &Cluster) -> u64 {
     let times = || (cluster.hosts.iter()).map(|host| host.clock.read_right(cluster.now()));
     let spread = times().max().unwrap_or(0) - times().min().unwrap_or(0);
-    let tolerance_ms = cluster.checkers.ghost().health.clocks.tolerance_ms;
+    let tolerance_ms = cluster.checkers.model().health.clocks.tolerance_ms;
     spread.min(2 * tolerance_ms).unsigned_abs()
 }

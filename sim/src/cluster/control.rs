@@ -9,7 +9,7 @@ use crate::{
     client::ClientInput,
     disk::Disk,
     node::Release,
-    plan::Fault,
+    plan::{Fault, node_index},
     run::{self, Watch},
     scenario::Scenario,
     time::SimTime,
@@ -45,7 +45,7 @@ impl Cluster {
     /// Injects a fault. A node that it stops stays down until [`Self::start_node`].
     pub(crate) fn apply(&mut self, fault: &Fault) {
         if let Fault::Crash { node, .. } | Fault::PowerLoss { node, .. } = fault {
-            self.hosts[*node].returning = true;
+            self.hosts[node_index(*node)].returning = true;
         }
         let is_effective = matches!(self.inject(fault), Effect::Now);
         let tally = self.tally.fault(fault.kind());
@@ -82,14 +82,14 @@ impl Cluster {
 
     /// Returns the partitions of the scenario and those that a running broker knows.
     pub(crate) fn known_partitions(&self) -> BTreeSet<TopicPartition> {
-        let places = self.checkers.ghost().places();
+        let partition_table = self.checkers.model().partition_table();
         let probes = (0..self.hosts.len()).filter_map(|node| self.probe_of(node));
         let assigned = probes
             .flat_map(|probe| probe.assigned)
             .map(|assigned| assigned.partition);
-        places
+        partition_table
             .all()
-            .map(|place| places.partition(place).clone())
+            .map(|partition_ref| partition_table.partition(partition_ref).clone())
             .chain(assigned)
             .collect()
     }

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     checker::{Checkers, no_panic::NoPanic, remote_log},
     disk::Disk,
-    history::Places,
+    history::PartitionTable,
     model::ReferenceModel,
     random::Streams,
     time::SimTime,
@@ -61,7 +61,7 @@ pub(super) fn start(cluster: &mut Cluster, forced: Option<usize>, for_ms: u64) -
     let is_detectable = forced.is_some() || highest_claim(cluster) > state.claim + 1;
     if state.backup.is_empty()
         || state.running.is_some()
-        || cluster.checkers.ghost().is_strict() && !is_detectable
+        || cluster.checkers.model().is_strict() && !is_detectable
     {
         return Effect::None;
     }
@@ -102,8 +102,9 @@ pub(super) fn on_disks(
         (seat, host.release.clone())
     });
     let ids = cluster.hosts.iter().map(|it| it.seat.id).collect();
-    let voters = (0..disks.len()).filter(|it| cluster.checkers.ghost().is_voter(*it));
-    let model = ReferenceModel::new(Places::new(Vec::new()), &[]).of_nodes(ids, voters.count());
+    let voters = (0..disks.len()).filter(|it| cluster.checkers.model().is_voter(*it));
+    let model =
+        ReferenceModel::new(PartitionTable::new(Vec::new()), &[]).of_nodes(ids, voters.count());
     let surroundings = Surroundings {
         skew_ms: vec![now.as_millis().cast_signed(); disks.len()],
         ..Surroundings::default()

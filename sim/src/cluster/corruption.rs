@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::{
     checker::{NodeChange, is_rebuilt},
-    disk::{CorruptionSite, Damage, Disk},
+    disk::{Corruption, CorruptionSite, Disk},
     glob::Glob,
     model::ReferenceModel,
 };
@@ -36,10 +36,11 @@ fn has_identity_backup(disk: &Disk) -> bool {
 /// The oldest producer snapshot of a tiered replica cannot be rebuilt once its records have left the disk, so its loss is beyond
 /// the budget.
 fn snapshots_of_remote_records(model: &ReferenceModel, disk: &Disk) -> Vec<String> {
-    let places = model.places();
-    let tiered = (places.all()).filter(|place| model.local_start(*place) > model.start(*place));
-    let oldest = |place| {
-        let directory = places.folder(place);
+    let partition_table = model.partition_table();
+    let tiered = (partition_table.all())
+        .filter(|partition_ref| model.local_start(*partition_ref) > model.start(*partition_ref));
+    let oldest = |partition_ref| {
+        let directory = partition_table.directory_name(partition_ref);
         let names = disk.names_in(&directory);
         let name = names.filter(|name| name.ends_with(".snapshot")).min()?;
         Some(format!("{directory}/{name}"))
@@ -51,13 +52,18 @@ const METADATA: &str = "__cluster_metadata-0";
 
 impl Cluster {
     /// Returns false if no file matches, or if the fault would exceed the budget.
-    pub(super) fn corrupt_file(&mut self, node: usize, damage: Damage, file: &Glob) -> bool {
+    pub(super) fn corrupt_file(
+        &mut self,
+        node: usize,
+        corruption: Corruption,
+        file: &Glob,
+    ) -> bool {
         if !is_rebuilt(&file.to_string()) && !self.may_corrupt(node) {
             return false;
         }
-        let model = self.checkers.ghost();
+        let model = self.checkers.model();
         let disk = &mut self.hosts[node].device.disk;
-        let is_field = damage == Damage::FlipField;
+        let is_field = corruption == Corruption::FlipField;
         // The node gives up its directory id with its metadata log, so this counts as the loss of a voter's disk.
         let resets_voter = is_field && is_metadata_log(file);
         let is_replaceable = model.is_voter(node)
@@ -71,22 +77,22 @@ impl Cluster {
         }
         let journaled = disk.journaled();
         let spared = snapshots_of_remote_records(model, disk);
-        let Some(done) = disk.corrupt_except(damage, file, &spared, &mut self.chance) else {
+        let Some(done) = disk.corrupt_except(corruption, file, &spared, &mut self.chance) else {
             return false;
         };
         self.plan.lossy += usize::from(is_field || done.path.ends_with(".log"));
         if done.path == "journal" {
             disk.on_journal_written(0);
             for (path, _) in &journaled - &disk.journaled() {
-                self.node_changed(node, NodeChange::Damaged(&CorruptionSite { path, at: 0 }));
+                self.node_changed(node, NodeChange::Corrupted(&CorruptionSite { path, at: 0 }));
             }
         }
         if resets_voter {
             self.disasters.drop_snapshot(node);
             let path = METADATA.to_owned();
-            self.node_changed(node, NodeChange::Damaged(&CorruptionSite { path, at: 0 }));
+            self.node_changed(node, NodeChange::Corrupted(&CorruptionSite { path, at: 0 }));
         }
-        self.node_changed(node, NodeChange::Damaged(&done));
+        self.node_changed(node, NodeChange::Corrupted(&done));
         if resets_voter || is_field && !done.path.contains('/') {
             self.checkers
                 .model_mut()

@@ -72,7 +72,7 @@ impl Cluster {
 
     /// The cluster must go on without this node, so the other voters must be a majority.
     fn hang_disk(&mut self, node: usize, syncs_only: bool) -> Effect {
-        if self.hosts[node].is_left_behind || !self.checkers.ghost().has_quorum_without(node) {
+        if self.hosts[node].is_left_behind || !self.checkers.model().has_quorum_without(node) {
             return Effect::None;
         }
         self.hosts[node].device.outage.hang(syncs_only);
@@ -133,7 +133,8 @@ impl Cluster {
                 if self.network.stall(end, until(for_ms)) == 0 {
                     return Effect::None;
                 }
-                self.engine.schedule(until(for_ms), ClusterEvent::CutOver);
+                self.engine
+                    .schedule(until(for_ms), ClusterEvent::NetworkHealed);
             }
             LinkFault::Refuse { for_ms } => {
                 self.hosts[node].refusing = ConnectionGate::shut_until(until(for_ms));

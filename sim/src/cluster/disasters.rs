@@ -44,7 +44,7 @@ impl Disasters {
 impl Cluster {
     pub(super) fn take_snapshot(&mut self, node: usize) -> Effect {
         // A restore would bring back corruption after its exemption has ended.
-        let mut corrupted = self.checkers.ghost().health.of(node).corrupted.iter();
+        let mut corrupted = self.checkers.model().health.of(node).corrupted.iter();
         if corrupted.any(|path| path.ends_with(".log")) || self.hosts[node].is_absent {
             return Effect::None;
         }
@@ -61,7 +61,7 @@ impl Cluster {
         directory: Option<&Glob>,
         down_nanos: u64,
     ) -> Effect {
-        let is_safe = directory.is_some() || self.checkers.ghost().has_quorum_without(node);
+        let is_safe = directory.is_some() || self.checkers.model().has_quorum_without(node);
         if !is_safe
             || !self.may_destroy(node)
             || self.hosts[node].is_left_behind
@@ -82,10 +82,10 @@ impl Cluster {
             let Some(done) = disk.restore_directory(snapshot, directory, &mut self.chance) else {
                 return Effect::None;
             };
-            self.node_changed(node, NodeChange::Damaged(&done));
+            self.node_changed(node, NodeChange::Corrupted(&done));
         } else {
             disk.restore(snapshot);
-            let model = self.checkers.ghost();
+            let model = self.checkers.model();
             if model.is_voter(node) {
                 self.disasters
                     .waiting
@@ -104,7 +104,7 @@ impl Cluster {
         }
         // In an epoch that no other node is in, it has voted only for itself, and the others may never get there.
         let others = (0..self.hosts.len()).filter(|other| *other != node);
-        let reached = others.map(|other| self.checkers.ghost().quorum_epoch(other));
+        let reached = others.map(|other| self.checkers.model().quorum_epoch(other));
         let forgotten = self.disasters.waiting.get(&node).zip(reached.max());
         if forgotten.is_some_and(|(own, reached)| !self.has_current_majority(reached.min(*own))) {
             // Only the process waits. After a power loss the machine is back, and refuses connections.
@@ -119,7 +119,7 @@ impl Cluster {
     /// Whether a majority of the voters has fsynced the whole log of a leader of `epoch` or later. From then on, the votes and
     /// entries that a restored voter has forgotten decide nothing.
     fn has_current_majority(&self, epoch: Epoch) -> bool {
-        let model = self.checkers.ghost();
+        let model = self.checkers.model();
         let probes: Vec<_> = (0..self.hosts.len())
             .map(|node| self.probe_of(node))
             .collect();
@@ -146,7 +146,7 @@ impl Cluster {
     }
 
     pub(super) fn never_return(&mut self, node: usize) -> Effect {
-        if self.hosts[node].is_left_behind || !self.checkers.ghost().has_quorum_without(node) {
+        if self.hosts[node].is_left_behind || !self.checkers.model().has_quorum_without(node) {
             return Effect::None;
         }
         self.crash(node, 0);
@@ -157,7 +157,7 @@ impl Cluster {
     }
 
     pub(super) fn lose_majority(&mut self, first: usize) -> Effect {
-        let model = self.checkers.ghost();
+        let model = self.checkers.model();
         let voters: Vec<usize> = (0..self.hosts.len())
             .filter(|node| model.is_voter(*node))
             .collect();
@@ -194,13 +194,15 @@ impl Cluster {
 /// Whether a snapshot has other records than the disk at the same offsets of a partition's only replica. No broker can detect
 /// a restore of that directory.
 fn has_reused_offsets(checkers: &Checkers, now: &LogView, snapshot: &Disk) -> bool {
-    let model = checkers.ghost();
-    view(model.places(), snapshot).iter().any(|(place, old)| {
-        let is_replaced = old.last().is_some_and(|last| {
-            now[place]
-                .iter()
-                .any(|it| it.base <= last.last && it.leader_epoch > last.leader_epoch)
-        });
-        is_replaced && model.promise(*place).copies == 1
-    })
+    let model = checkers.model();
+    view(model.partition_table(), snapshot)
+        .iter()
+        .any(|(partition_ref, old)| {
+            let is_replaced = old.last().is_some_and(|last| {
+                now[partition_ref]
+                    .iter()
+                    .any(|it| it.base <= last.last && it.leader_epoch > last.leader_epoch)
+            });
+            is_replaced && model.guarantee(*partition_ref).replication_factor == 1
+        })
 }

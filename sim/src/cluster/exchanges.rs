@@ -167,7 +167,7 @@ impl Cluster {
         let now = self.now();
         let exchange = Exchange::new(pending.request, frame, pending.at == now);
 
-        let claims = claims_of_response(&exchange, self.checkers.ghost().committed_image());
+        let claims = claims_of_response(&exchange, self.checkers.model().committed_image());
         self.check_claims(node, claims, pending.disk_step);
 
         // A twin has a connection of its own, on which a login does not count.
@@ -199,7 +199,7 @@ impl Cluster {
             return;
         }
         let probe = self.probe_of(node).expect("the sender runs");
-        let model = self.checkers.ghost();
+        let model = self.checkers.model();
         let exchanges = &mut self.exchanges;
         let ends = [probe.committed_metadata, model.metadata_committed_end()];
         exchanges.metadata_end = ends.into_iter().fold(exchanges.metadata_end, i64::max);
@@ -231,7 +231,7 @@ impl Cluster {
 
     /// Call this once the model has seen a step.
     pub(super) fn check_metadata_claims(&mut self) {
-        let model = self.checkers.ghost();
+        let model = self.checkers.model();
         let claims = &mut self.exchanges.metadata_claims;
         let mut due = claims.extract_if(.., |(end, ..)| *end <= model.metadata_replayed_end());
         let broken = due.find(|(end, claim, _)| !claim.holds(model, *end));
@@ -289,7 +289,7 @@ impl Cluster {
 
     fn deliver_twin(&mut self, node: usize, listener: u16, twin: Twin) {
         let before = self.probe_of(node).expect("the node runs");
-        if let Some(partition) = twin.coordinator(self.checkers.ghost().committed_image()) {
+        if let Some(partition) = twin.coordinator(self.checkers.model().committed_image()) {
             let replica = before
                 .partitions
                 .iter()

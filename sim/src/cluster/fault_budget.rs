@@ -5,8 +5,8 @@ use seedlog_core::{controller::image::PartitionImage, ids::NodeId};
 use super::{Cluster, Status};
 use crate::{
     disk::oracle::intact_end,
-    history::Place,
-    plan::{Audit, Fault, Order},
+    history::PartitionRef,
+    plan::{Audit, Fault, Order, node_id},
     transaction::INPUT_TOPIC,
     workload::AUDIT_PREFIX,
 };
@@ -22,33 +22,37 @@ impl Cluster {
 
     /// Whether a fault may destroy any of a node's logs now: every committed batch must stay intact on another replica that is in sync.
     pub(super) fn may_destroy(&self, node: usize) -> bool {
-        let model = self.checkers.ghost();
-        let is_complete = |other: usize, place: Place| {
-            let (disk, directory) = (self.disk(other), model.places().folder(place));
+        let model = self.checkers.model();
+        let is_complete = |other: usize, partition_ref: PartitionRef| {
+            let (disk, directory) = (
+                self.disk(other),
+                model.partition_table().directory_name(partition_ref),
+            );
             intact_end(
                 disk,
                 &directory,
-                model.local_start(place),
-                model.is_durable(place),
-            ) >= model.committed_end(place)
+                model.local_start(partition_ref),
+                model.is_durable(partition_ref),
+            ) >= model.committed_end(partition_ref)
         };
-        let survives = |place: Place| {
+        let survives = |partition_ref: PartitionRef| {
             let mut others = model
-                .in_sync_at_last_commit(place)
+                .in_sync_at_last_commit(partition_ref)
                 .into_iter()
                 .filter(|it| *it != node);
-            model.promise(place).copies > 1 && others.any(|it| is_complete(it, place))
+            model.guarantee(partition_ref).replication_factor > 1
+                && others.any(|it| is_complete(it, partition_ref))
         };
         !model.is_strict()
             || self.plan.lossy == 0
-                && model.places().all().all(survives)
+                && model.partition_table().all().all(survives)
                 && !self.is_sole_holder(node)
     }
 
     /// The model does not follow the topics of audits, links and a compacted registry, so the metadata says who holds their records.
     fn is_sole_holder(&self, node: usize) -> bool {
         let id = self.hosts[node].seat.id;
-        let topics = self.checkers.ghost().committed_image().topics();
+        let topics = self.checkers.model().committed_image().topics();
         topics.flat_map(|topic| topic.partitions()).any(|state| {
             let mut holders = (state.isr.iter().chain(&state.elr)).chain(&state.last_known_elr);
             state.replicas.contains(&id) && holders.all(|holder| *holder == id)
@@ -58,25 +62,31 @@ impl Cluster {
     /// Whether, in a strict run, a power loss would leave unflushed records only on a replica that a reassignment has removed. That
     /// is beyond the budget, and the replica's broker deletes it before the loss can show in the metadata.
     pub(super) fn is_last_assigned_holder(&self, node: usize) -> bool {
-        let model = self.checkers.ghost();
-        let end = |host: usize, place: Place, only_durable: bool| {
-            let (directory, start) = (model.places().folder(place), model.local_start(place));
+        let model = self.checkers.model();
+        let end = |host: usize, partition_ref: PartitionRef, only_durable: bool| {
+            let (directory, start) = (
+                model.partition_table().directory_name(partition_ref),
+                model.local_start(partition_ref),
+            );
             intact_end(self.disk(host), &directory, start, only_durable)
         };
-        let depends_on_removed = |place: Place| {
-            let Some(state) = model.committed_state(place) else {
+        let depends_on_removed = |partition_ref: PartitionRef| {
+            let Some(state) = model.committed_state(partition_ref) else {
                 return false;
             };
             let (assigned, removed): (Vec<usize>, Vec<usize>) = (0..self.hosts.len())
                 .partition(|it| state.replicas.contains(&self.hosts[*it].seat.id));
-            let surviving = assigned.iter().map(|it| end(*it, place, *it == node)).max();
+            let surviving = assigned
+                .iter()
+                .map(|it| end(*it, partition_ref, *it == node))
+                .max();
             let is_ahead = |it: &usize| {
-                let end = end(*it, place, false).min(model.committed_end(place));
+                let end = end(*it, partition_ref, false).min(model.committed_end(partition_ref));
                 self.hosts[*it].is_running() && Some(end) > surviving
             };
             assigned.contains(&node) && removed.iter().any(is_ahead)
         };
-        model.is_strict() && model.places().all().any(depends_on_removed)
+        model.is_strict() && model.partition_table().all().any(depends_on_removed)
     }
 
     /// Corruption may stay unnoticed, so no later request may leave its replica as the only one in sync.
@@ -88,37 +98,41 @@ impl Cluster {
             Fault::Audit { audit, .. } => matches!(audit, Audit::Reassignment | Audit::MinIsr),
             _ => false,
         });
-        !(self.checkers.ghost().is_strict() && may_leave_one) && self.may_destroy(node)
+        !(self.checkers.model().is_strict() && may_leave_one) && self.may_destroy(node)
     }
 
     /// Pauses a node that was corrupted while it runs, in place of any pause that it is in.
     pub(super) fn age_recent_writes(&mut self, node: usize) {
-        if self.checkers.ghost().is_strict() && self.hosts[node].is_running() {
+        if self.checkers.model().is_strict() && self.hosts[node].is_running() {
             self.hosts[node].paused_until = None;
             let for_ms = UNVERIFIED_MS;
-            self.inject(&Fault::Pause { node, for_ms });
+            self.inject(&Fault::Pause {
+                node: node_id(node),
+                for_ms,
+            });
         }
     }
 
     /// Lets such a pause end before healing does.
     pub(crate) fn finish_aging(&mut self) {
-        if self.checkers.ghost().is_strict() && self.plan.lossy > 0 {
+        if self.checkers.model().is_strict() && self.plan.lossy > 0 {
             self.run(self.now().plus_millis(UNVERIFIED_MS), |_| false);
         }
     }
 
     /// Whether a permanent fault of a strict run has hit a node that some partition cannot do without.
     pub(crate) fn needs_lost_node(&self) -> bool {
-        let model = self.checkers.ghost();
+        let model = self.checkers.model();
         model.is_strict()
             && self.hosts.iter().any(|host| host.is_left_behind)
-            && (!model.places().all().all(|it| model.can_go_on(it)) || self.blocks_a_transaction())
+            && (!model.partition_table().all().all(|it| model.can_go_on(it))
+                || self.blocks_a_transaction())
     }
 
     /// A transaction cannot end while one of its partitions takes no marker. An audit may have left one open on its own topic, which the
     /// model does not follow, and the loops wait until no transaction is open.
     fn blocks_a_transaction(&self) -> bool {
-        let image = self.checkers.ghost().committed_image();
+        let image = self.checkers.model().committed_image();
         let is_present = |id: &&NodeId| {
             let mut hosts = self.hosts.iter();
             !hosts.any(|host| host.seat.id == **id && host.is_left_behind)

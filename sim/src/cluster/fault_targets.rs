@@ -5,7 +5,7 @@ use seedlog_core::ids::{Epoch, TopicName, TopicPartition};
 use super::Cluster;
 use crate::{
     aim::Aim,
-    history::Place,
+    history::PartitionRef,
     linking::{OUTPUT, PARTITIONS},
     node::Probe,
     partition_table, schemas,
@@ -22,20 +22,20 @@ impl Cluster {
                     (quorum.leader == Some(host(node))).then_some(quorum.epoch)
                 })
             }
-            Aim::SCHEMA_REGISTRY => self.leader(&schemas::partition()),
-            Aim::MIRROR => self.leader(&TopicPartition {
+            Aim::SchemaRegistry => self.leader(&schemas::partition()),
+            Aim::Mirror => self.leader(&TopicPartition {
                 topic: TopicName::new(PARTITIONS[OUTPUT].0),
                 partition: 0,
             }),
-            Aim::Leader { place } => self.leader(&self.place(place)?),
+            Aim::Leader { partition_ref } => self.leader(&self.partition_ref(partition_ref)?),
 
-            Aim::Follower { place, nth } => {
-                let partition = self.place(place)?;
+            Aim::Follower { partition_ref, nth } => {
+                let partition = self.partition_ref(partition_ref)?;
                 let leader = self.leader(&partition)?;
                 let mut followers = (0..self.hosts.len()).filter(|node| {
                     let probe = self.probe_of(*node).unwrap_or_default();
-                    let mut copies = probe.partitions.iter();
-                    *node != leader && copies.any(|replica| replica.partition == partition)
+                    let mut replicas = probe.partitions.iter();
+                    *node != leader && replicas.any(|replica| replica.partition == partition)
                 });
                 followers.nth(nth)
             }
@@ -71,9 +71,11 @@ impl Cluster {
     }
 
     /// Returns the broker-visible partition at an index, modulo the partition count.
-    fn place(&self, place: usize) -> Option<TopicPartition> {
-        let places = self.checkers.ghost().places();
-        let place = place.checked_rem(places.len())?;
-        Some(partition_table::real(places.partition(Place(place))))
+    fn partition_ref(&self, partition_ref: usize) -> Option<TopicPartition> {
+        let partition_table = self.checkers.model().partition_table();
+        let partition_ref = partition_ref.checked_rem(partition_table.len())?;
+        Some(partition_table::real(
+            partition_table.partition(PartitionRef(partition_ref)),
+        ))
     }
 }

@@ -11,8 +11,8 @@ use crate::{
     batch::SeenRecord,
     client::{Client, ClientInput, ClientOutput},
     disk::Survival,
-    history::{Note, Place},
-    plan::Fault,
+    history::{Note, PartitionRef},
+    plan::{Fault, node_id},
     workload::{Drain, Target},
 };
 
@@ -20,7 +20,7 @@ const CHECKER: &str = "ForcedQuorum";
 const RECOVERY_MS: u64 = 120_000;
 
 pub(super) fn inject(cluster: &mut Cluster, survivor: usize) -> Effect {
-    let model = cluster.checkers.ghost();
+    let model = cluster.checkers.model();
     let is_possible = model.is_whole() && model.is_voter(survivor) && cluster.all_ready();
     let disks = copy::snapshots(cluster).filter(|_| is_possible);
     let Some(mut recovered) = disks.and_then(|it| copy::of(cluster, it, Some(survivor))) else {
@@ -28,12 +28,12 @@ pub(super) fn inject(cluster: &mut Cluster, survivor: usize) -> Effect {
     };
     recovered.stores.right.objects = cluster.stores.right.objects.clone();
     bring_back_the_others(&mut recovered, survivor);
-    let survives = |it: &Place| {
+    let survives = |it: &PartitionRef| {
         model.drained_bounds(*it).is_some() && model.in_sync_at_last_commit(*it).contains(&survivor)
     };
     let required = Vec::from_iter(
         model
-            .places()
+            .partition_table()
             .of_clients()
             .filter(survives)
             .map(Required::all),
@@ -55,15 +55,15 @@ pub(super) fn inject(cluster: &mut Cluster, survivor: usize) -> Effect {
 
 /// The records of the finished run that a copy must serve.
 pub(super) struct Required {
-    pub(super) place: Place,
+    pub(super) partition_ref: PartitionRef,
     pub(super) offsets: Range<i64>,
     pub(super) except: Vec<Range<i64>>,
 }
 
 impl Required {
-    pub(super) const fn all(place: Place) -> Self {
+    pub(super) const fn all(partition_ref: PartitionRef) -> Self {
         Self {
-            place,
+            partition_ref,
             offsets: 0..i64::MAX,
             except: Vec::new(),
         }
@@ -78,7 +78,7 @@ pub(super) fn read_again(
 ) {
     let reads = Vec::from_iter(required.iter().map(|it| {
         let (read, stream) = (Rc::default(), cluster.streams.stream("forced-quorum"));
-        let target = Target::new(cluster.checkers.ghost().places(), it.place);
+        let target = Target::new(cluster.checkers.model().partition_table(), it.partition_ref);
         recovered.add_client(Box::new(Reader(
             Drain::new(cluster.hosts.len(), target, stream),
             Rc::clone(&read),
@@ -133,7 +133,9 @@ pub(super) fn bring_back_the_others(recovered: &mut Cluster, survivor: usize) {
         if recovered.chance.one_in(2) {
             recovered.replace_disk(node);
         }
-        recovered.inject(&Fault::Join { node });
+        recovered.inject(&Fault::Join {
+            node: node_id(node),
+        });
     }
 }
 
@@ -145,19 +147,21 @@ fn difference(
     let (
         model,
         Required {
-            place,
+            partition_ref,
             offsets,
             except,
         },
-    ) = (cluster.checkers.ghost(), required);
+    ) = (cluster.checkers.model(), required);
     let is_required =
         |offset| offsets.contains(offset) && !except.iter().any(|it| it.contains(offset));
-    let mut kept = model.drained(*place).range(model.deletable(*place)..);
+    let mut kept = model
+        .drained(*partition_ref)
+        .range(model.deletable(*partition_ref)..);
     let (offset, _) =
         kept.find(|(offset, record)| is_required(*offset) && read.get(offset) != Some(record))?;
     Some(format!(
         "offset {offset} of {} has {:?}",
-        model.places().partition(*place),
+        model.partition_table().partition(*partition_ref),
         read.get(offset)
     ))
 }

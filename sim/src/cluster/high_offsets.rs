@@ -6,7 +6,7 @@ use seedlog_core::storage::{FileOp, FilePath, LogDirId};
 use super::{Cluster, copy::replace_file};
 use crate::{
     disk::{Disk, Survival},
-    history::Place,
+    history::PartitionRef,
     node::AssignmentProbe,
     partition_table,
 };
@@ -14,16 +14,21 @@ use crate::{
 impl Cluster {
     /// Restarts all nodes with the clients' partitions moved to `offset`. Nothing may have been written to them.
     pub(crate) fn start_logs_at(&mut self, offset: i64) {
-        let places: Vec<Place> = self.checkers.ghost().places().of_clients().collect();
+        let partition_table: Vec<PartitionRef> = self
+            .checkers
+            .model()
+            .partition_table()
+            .of_clients()
+            .collect();
         for node in 0..self.hosts.len() {
             let (mut replicas, table) = (
                 self.probe_of(node).unwrap_or_default().assigned,
-                self.checkers.ghost().places(),
+                self.checkers.model().partition_table(),
             );
             replicas.retain(|it| {
-                places
+                partition_table
                     .iter()
-                    .any(|place| *table.partition(*place) == it.partition)
+                    .any(|partition_ref| *table.partition(*partition_ref) == it.partition)
             });
             if !replicas.is_empty() {
                 self.crash(node, 0);
@@ -32,8 +37,8 @@ impl Cluster {
                 disk.lose_power(Survival::Everything, &mut self.chance);
             }
         }
-        for place in places {
-            self.checkers.model_mut().start_at(place, offset);
+        for partition_ref in partition_table {
+            self.checkers.model_mut().start_at(partition_ref, offset);
         }
     }
 }
@@ -49,7 +54,7 @@ fn write_logs(disk: &mut Disk, replicas: &[AssignmentProbe], offset: i64) -> Opt
         ..
     } in replicas
     {
-        let dir = root.join(&partition_table::folder(partition));
+        let dir = root.join(&partition_table::directory_name(partition));
         disk.apply(&FileOp::CreateDir { dir: dir.clone() }).ok()?;
         let names: Vec<String> = disk.names_in(dir.relative()).cloned().collect();
         for name in &names {

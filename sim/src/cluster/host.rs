@@ -11,7 +11,7 @@ use seedlog_core::{
 
 use crate::{
     clock::Clock,
-    disk::{Damage, Device},
+    disk::{Corruption, Device},
     network::LinkId,
     node::{Node, Release, Seat},
     plan::Glob,
@@ -36,7 +36,7 @@ pub(super) enum Status {
 #[derive(Clone, Debug)]
 pub(super) struct PendingRestart {
     pub(super) down_nanos: u64,
-    pub(super) damage: Option<(Damage, Glob)>,
+    pub(super) corruption: Option<(Corruption, Glob)>,
 }
 
 /// Blocks new connections temporarily.
@@ -178,7 +178,7 @@ pub(super) enum ClusterEvent {
     Completions {
         node: usize,
     },
-    CutOver,
+    NetworkHealed,
     /// The copy of the cluster runs for a slice of time.
     Copy,
     Pause(super::lasting_faults::Turn),
@@ -190,7 +190,7 @@ pub(super) enum ClusterEvent {
     RoomAgain {
         node: usize,
     },
-    StopAsked {
+    StopRequested {
         node: usize,
         incarnation: u64,
     },

@@ -13,9 +13,9 @@ use super::{
 use crate::{
     budget::Budget,
     checker::{NodeChange, Phase},
-    disk::{Damage, Survival},
-    network::{Cut, Jam},
-    plan::{Aim, Decisive, Fault, Glob, PlannedFault, Trigger},
+    disk::{Corruption, Survival},
+    network::{Jam, NetworkPath},
+    plan::{Aim, Decisive, Fault, Glob, PlannedFault, Trigger, node_index},
     trace::What,
 };
 
@@ -68,7 +68,7 @@ impl Cluster {
         self.tally.fault(kind).fired += 1;
         self.trace.push_fault(self.moment(), &fault, is_permanent);
         if !self.allows(&fault) {
-            self.tally.fault(kind).refused += 1;
+            self.tally.fault(kind).skipped += 1;
             return self.trace.skip_fault();
         }
         self.engine.fold(FAULT_TAG);
@@ -88,7 +88,7 @@ impl Cluster {
             }
             Effect::Later => {}
             Effect::None => {
-                self.tally.fault(kind).refused += 1;
+                self.tally.fault(kind).skipped += 1;
                 self.trace.skip_fault();
             }
         }
@@ -131,11 +131,17 @@ impl Cluster {
             self.arm(node);
             if !self.hosts[node].offline.is_empty() {
                 // Restart the broker to bring its offline replicas back, as an operator would.
-                let (down_nanos, damage) = (1_000_000, None);
+                let (down_nanos, corruption) = (1_000_000, None);
                 if self.hosts[node].status == Status::Starting {
                     self.crash(node, down_nanos);
                 } else {
-                    self.stop(node, PendingRestart { down_nanos, damage });
+                    self.stop(
+                        node,
+                        PendingRestart {
+                            down_nanos,
+                            corruption,
+                        },
+                    );
                 }
             }
             if !self.hosts[node].is_running() && !self.hosts[node].is_absent {
@@ -155,30 +161,32 @@ impl Cluster {
         health.see_fault(self.engine.now(), fault);
         match fault {
             Fault::Aimed { at, fault } => self.inject_at(*at, fault),
-            Fault::Crash { node, down_ms } => self.crash(*node, millis(*down_ms)),
-            Fault::PowerLoss { node, .. } if self.is_last_assigned_holder(*node) => Effect::None,
+            Fault::Crash { node, down_ms } => self.crash(node_index(*node), millis(*down_ms)),
+            Fault::PowerLoss { node, .. } if self.is_last_assigned_holder(node_index(*node)) => {
+                Effect::None
+            }
             Fault::PowerLoss {
                 node,
                 down_ms,
                 survival,
-            } => self.lose_power(*node, millis(*down_ms), *survival),
+            } => self.lose_power(node_index(*node), millis(*down_ms), *survival),
             Fault::PowerLossAll { down_ms, survival } => {
                 self.lose_power_everywhere(millis(*down_ms), *survival)
             }
-            Fault::Pause { node, for_ms } => self.pause(*node, millis(*for_ms)),
+            Fault::Pause { node, for_ms } => self.pause(node_index(*node), millis(*for_ms)),
             Fault::Limit { .. } => Effect::None,
             Fault::SmallLimits { .. } | Fault::SmallCapacity { .. } | Fault::StartHigh { .. } => {
                 Effect::Later
             }
             Fault::LateRequests { for_ms } => late_requests::start(self, *for_ms),
             Fault::Tiered(step) => super::tiered_recovery::inject(self, *step),
-            Fault::ForceQuorum { node } => forced_quorum::inject(self, *node),
+            Fault::ForceQuorum { node } => forced_quorum::inject(self, node_index(*node)),
             Fault::Together(faults) => self.inject_all(faults),
             Fault::AfterSending(api, us, it) => {
                 self.arm_rare_fault(Operation::Sent(api.clone()), *us, it)
             }
             Fault::BatchCompletions { within_us } => self.batch_completions(*within_us),
-            Fault::FailRequests { node, for_ms } => self.fail_requests(*node, *for_ms),
+            Fault::FailRequests { node, for_ms } => self.fail_requests(node_index(*node), *for_ms),
             Fault::AtRare {
                 seen_max,
                 after_us,
@@ -187,28 +195,45 @@ impl Cluster {
             Fault::After(name, us, fault) => {
                 self.arm_rare_fault(Operation::Named(name.clone()), *us, fault)
             }
-            Fault::Join { node } => self.join(*node),
+            Fault::Join { node } => self.join(node_index(*node)),
             Fault::Starve {
                 node,
                 by_us,
                 for_ms,
-            } => self.starve(*node, by_us.saturating_mul(1_000), *for_ms),
-            Fault::CleanStop { node, down_ms } => self.stop(*node, intact_after(*down_ms)),
-            Fault::Wipe { node, down_ms } => self.wipe(*node, millis(*down_ms)),
-            Fault::Damage {
+            } => self.starve(node_index(*node), by_us.saturating_mul(1_000), *for_ms),
+            Fault::CleanStop { node, down_ms } => {
+                self.stop(node_index(*node), intact_after(*down_ms))
+            }
+            Fault::Wipe { node, down_ms } => self.wipe(node_index(*node), millis(*down_ms)),
+            Fault::CorruptOffline {
                 node,
-                damage,
+                corruption,
                 file,
                 down_ms,
                 clean,
-            } => self.stop_and_corrupt(*node, *damage, file, millis(*down_ms), *clean),
-            Fault::Corrupt { node, damage, file } => self.corrupt(*node, *damage, file),
-            Fault::Disk { node, fault } => self.arm_disk(*node, fault),
-            Fault::Clock { node, fault } => self.upset_clock(*node, *fault),
-            Fault::Link { node, fault } => self.upset_links(*node, *fault),
-            Fault::Cut { cut, for_ms } => self.partition_network(*cut, *for_ms),
+            } => self.stop_and_corrupt(
+                node_index(*node),
+                *corruption,
+                file,
+                millis(*down_ms),
+                *clean,
+            ),
+            Fault::Corrupt {
+                node,
+                corruption,
+                file,
+            } => self.corrupt(node_index(*node), *corruption, file),
+            Fault::Disk { node, fault } => self.arm_disk(node_index(*node), fault),
+            Fault::Clock { node, fault } => self.upset_clock(node_index(*node), *fault),
+            Fault::Link { node, fault } => self.upset_links(node_index(*node), *fault),
+            Fault::NetworkPartition { blocked, for_ms } => {
+                self.partition_network(*blocked, *for_ms)
+            }
             Fault::Ordered { order } => self.order(order),
-            Fault::Recreate { place, pause_ms } => self.recreate(*place, *pause_ms),
+            Fault::Recreate {
+                partition_ref,
+                pause_ms,
+            } => self.recreate(*partition_ref, *pause_ms),
             Fault::AtStep(step, micros, fault) => {
                 self.await_step(Awaited::Transaction(*step), *micros, fault)
             }
@@ -216,8 +241,11 @@ impl Cluster {
                 self.await_step(Awaited::Acknowledgement, *micros, fault)
             }
             Fault::Member { member, fault } => self.strike_member(*member, *fault),
-            Fault::Audit { audit, place } => {
-                self.audit(*audit, *place, false);
+            Fault::Audit {
+                audit,
+                partition_ref,
+            } => {
+                self.audit(*audit, *partition_ref, false);
                 Effect::Later
             }
             Fault::Source(fault) => self.inject_source_fault(*fault),
@@ -226,14 +254,14 @@ impl Cluster {
             Fault::Lasting(fault) => lasting_faults::inject(self, fault),
             Fault::DedicatedControllers => Effect::Now,
             Fault::Lull { for_ms } => self.rest(*for_ms),
-            Fault::Snapshot { node } => self.take_snapshot(*node),
+            Fault::Snapshot { node } => self.take_snapshot(node_index(*node)),
             Fault::Restore {
                 node,
                 directory,
                 down_ms,
-            } => self.restore(*node, directory.as_ref(), millis(*down_ms)),
-            Fault::NeverReturn { node } => self.never_return(*node),
-            Fault::LoseMajority { first } => self.lose_majority(*first),
+            } => self.restore(node_index(*node), directory.as_ref(), millis(*down_ms)),
+            Fault::NeverReturn { node } => self.never_return(node_index(*node)),
+            Fault::LoseMajority { first } => self.lose_majority(node_index(*first)),
             Fault::Jam { path, jam, for_ms } => self.congest(*path, *jam, *for_ms),
         }
     }
@@ -247,16 +275,16 @@ impl Cluster {
         self.inject(&fault)
     }
 
-    fn congest(&mut self, path: Cut, jam: Jam, for_ms: u64) -> Effect {
+    fn congest(&mut self, path: NetworkPath, jam: Jam, for_ms: u64) -> Effect {
         let now = self.engine.now();
         self.network.jam(now, path, now.plus_millis(for_ms), jam);
         Effect::Now
     }
 
-    fn partition_network(&mut self, cut: Cut, for_ms: u64) -> Effect {
+    fn partition_network(&mut self, blocked: NetworkPath, for_ms: u64) -> Effect {
         let until = self.engine.now().plus_millis(for_ms);
-        self.network.cut(cut, until);
-        self.engine.schedule(until, ClusterEvent::CutOver);
+        self.network.partition(blocked, until);
+        self.engine.schedule(until, ClusterEvent::NetworkHealed);
         Effect::Now
     }
 
@@ -289,7 +317,7 @@ impl Cluster {
         let device = &mut self.hosts[node].device;
         let logs = device
             .disk
-            .with_unwritten_offsets(self.checkers.ghost().places());
+            .with_unwritten_offsets(self.checkers.model().partition_table());
         let mut unwritten = device.disk.take_unwritten();
         let loss = device.lose_power(now, survival);
         unwritten.extend(device.disk.short_logs(&logs));
@@ -302,7 +330,7 @@ impl Cluster {
         let before = &before;
         self.node_changed(node, NodeChange::LostPower { before, loss });
         for done in &unwritten {
-            self.node_changed(node, NodeChange::Damaged(done));
+            self.node_changed(node, NodeChange::Corrupted(done));
         }
         if !unwritten.is_empty() {
             self.tally.fault("lying-sync").effective += 1;
@@ -322,7 +350,7 @@ impl Cluster {
     }
 
     fn wipe(&mut self, node: usize, down_nanos: u64) -> Effect {
-        let model = self.checkers.ghost();
+        let model = self.checkers.model();
         let has_budget = self.plan.budget.is_some_and(|budget| !budget.beyond);
         if has_budget && model.majority() > 1 && !model.has_quorum_without(node)
             || !self.may_destroy(node)
@@ -372,10 +400,10 @@ impl Cluster {
         let incarnation = host.incarnation;
         let too_long = ClusterEvent::StopTooLong { node, incarnation };
         self.engine.schedule_in(STOP_TIMEOUT_NANOS, too_long);
-        self.node_changed(node, NodeChange::StopAsked);
+        self.node_changed(node, NodeChange::StopRequested);
         // A fault may fire between two outputs of one step, so the shutdown request is queued after them.
-        let asked = ClusterEvent::StopAsked { node, incarnation };
-        self.engine.schedule_in(0, asked);
+        let requested = ClusterEvent::StopRequested { node, incarnation };
+        self.engine.schedule_in(0, requested);
         Effect::Now
     }
 
@@ -388,25 +416,31 @@ impl Cluster {
     fn stop_and_corrupt(
         &mut self,
         node: usize,
-        damage: Damage,
+        corruption: Corruption,
         file: &Glob,
         down_nanos: u64,
         clean: bool,
     ) -> Effect {
         if clean {
-            let damage = Some((damage, file.clone()));
-            return match self.stop(node, PendingRestart { down_nanos, damage }) {
+            let corruption = Some((corruption, file.clone()));
+            return match self.stop(
+                node,
+                PendingRestart {
+                    down_nanos,
+                    corruption,
+                },
+            ) {
                 Effect::Now | Effect::Later => Effect::Later,
                 Effect::None => Effect::None,
             };
         }
         // A node that is already down or powered off is corrupted too.
         self.crash(node, down_nanos);
-        self.corrupt(node, damage, file)
+        self.corrupt(node, corruption, file)
     }
 
-    fn corrupt(&mut self, node: usize, damage: Damage, file: &Glob) -> Effect {
-        if self.corrupt_file(node, damage, file) {
+    fn corrupt(&mut self, node: usize, corruption: Corruption, file: &Glob) -> Effect {
+        if self.corrupt_file(node, corruption, file) {
             self.age_recent_writes(node);
             Effect::Now
         } else {
@@ -454,7 +488,7 @@ pub(super) const fn millis(millis: u64) -> u64 {
 pub(super) const fn intact_after(down_ms: u64) -> PendingRestart {
     PendingRestart {
         down_nanos: millis(down_ms),
-        damage: None,
+        corruption: None,
     }
 }
 

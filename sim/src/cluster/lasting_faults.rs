@@ -2,8 +2,8 @@
 
 use super::{ClientId, Cluster, ClusterEvent, clock_budget, inject::Effect, operator_faults};
 use crate::{
-    network::{Cut, Ends},
-    plan::{Audit, Fault, LastingFault},
+    network::{Ends, NetworkPath},
+    plan::{Audit, Fault, LastingFault, node_id, node_index},
     scenario::CONTROL_PLANE,
 };
 
@@ -43,14 +43,15 @@ pub(super) fn inject(cluster: &mut Cluster, fault: &LastingFault) -> Effect {
             nodes: ref wrong,
             off_ms,
         } => {
-            let is_minority = 2 * wrong.len() < nodes && wrong.iter().all(|node| *node < nodes);
+            let is_minority =
+                2 * wrong.len() < nodes && wrong.iter().all(|node| *node < node_id(nodes));
             let first = wrong.first().filter(|_| is_minority);
-            if !first.is_some_and(|node| clock_budget::claim(cluster, *node, off_ms)) {
+            if !first.is_some_and(|node| clock_budget::claim(cluster, node_index(*node), off_ms)) {
                 return Effect::None;
             }
             for &node in wrong {
-                cluster.hosts[node].clock.set_wrong(off_ms);
-                operator_faults::restart(cluster, node);
+                cluster.hosts[node_index(node)].clock.set_wrong(off_ms);
+                operator_faults::restart(cluster, node_index(node));
             }
         }
         LastingFault::Throttles => {
@@ -77,13 +78,13 @@ pub(super) fn pause(cluster: &mut Cluster, turn: Turn) {
 fn end_quorum(cluster: &mut Cluster) {
     let mut controllers: Vec<usize> = (super::brokers(cluster)..cluster.hosts.len()).collect();
     if controllers.is_empty() {
-        let cut = Cut {
+        let blocked = NetworkPath {
             from: Ends::Nodes,
             to: Ends::Nodes,
             listener: Some(CONTROL_PLANE),
         };
         let for_ms = FOREVER_MS;
-        cluster.inject(&Fault::Cut { cut, for_ms });
+        cluster.inject(&Fault::NetworkPartition { blocked, for_ms });
         return;
     }
     // The survivor may be the leader.

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     network::{End, LinkId, Side},
-    plan::{Endpoint, Fault, LATE_REQUEST},
+    plan::{Endpoint, Fault, LATE_REQUEST, node_id},
     random::Stream,
     time::SimTime,
     trace::What,
@@ -57,7 +57,7 @@ const HANDOVER_MS: u64 = 300;
 const SAMPLES_MAX: usize = 16;
 /// Of the requests on one route in each such period, only the last is copied.
 const SAMPLE_MS: u64 = 1_000;
-const COPIES: u8 = 3;
+const REPLICAS: u8 = 3;
 const AGE_MS_MAX: u64 = 18_000;
 const CLIENT_ID_POSITION: usize = 10;
 /// Above the ids of the network's links, so responses go nowhere.
@@ -116,13 +116,13 @@ impl LateRequests {
     fn keep(&mut self, kind: Kind, mut sample: Sample, stream: &mut Stream) {
         let samples = self.samples.entry(kind).or_default();
         let is_recent = |it: &&mut Sample| {
-            (it.sender, it.receiver, it.deliveries) == (sample.sender, sample.receiver, COPIES)
+            (it.sender, it.receiver, it.deliveries) == (sample.sender, sample.receiver, REPLICAS)
                 && sample.sent.as_millis() / SAMPLE_MS == it.sent.as_millis() / SAMPLE_MS
         };
         if let Some(recent) = samples
             .iter_mut()
             .find(is_recent)
-            .filter(|_| sample.deliveries == COPIES)
+            .filter(|_| sample.deliveries == REPLICAS)
         {
             (recent.payload, recent.sent) = (sample.payload, sample.sent);
             return;
@@ -183,7 +183,7 @@ pub(super) fn admit(cluster: &mut Cluster, node: usize, link: LinkId, frame: &By
         payload: Payload::Frame(frame.clone()),
         sent: now,
         not_before: now,
-        deliveries: if is_copied { COPIES } else { 1 },
+        deliveries: if is_copied { REPLICAS } else { 1 },
     };
     late.keep((name, listener, is_node), sample, &mut cluster.chance);
     if !is_copied {
@@ -203,7 +203,13 @@ fn fail_connection(cluster: &mut Cluster, sender: End, receiver: usize, link: Li
         // After a reset, a broker would forward a request again, and its client would not learn that it may apply twice.
         cluster.network.pause(link, Side::Acceptor);
         let (now, health) = (cluster.now(), &mut cluster.checkers.model_mut().health);
-        health.see_fault(now, &Fault::FailRequests { node, for_ms: 0 });
+        health.see_fault(
+            now,
+            &Fault::FailRequests {
+                node: node_id(node),
+                for_ms: 0,
+            },
+        );
     } else {
         let connection = ConnectionId(link.0);
         cluster.hang_up(receiver, connection);
@@ -221,7 +227,7 @@ pub(super) fn see_store_request(cluster: &mut Cluster, node: usize, op: &StoreOp
             payload: Payload::Store(op.clone()),
             sent: now,
             not_before: now,
-            deliveries: COPIES,
+            deliveries: REPLICAS,
         };
         late.keep((op.describe().0, 0, true), sample, &mut cluster.chance);
     }

@@ -6,24 +6,24 @@ use seedlog_core::controller::records::RemoteSegmentV1;
 use super::{Cluster, inject::Effect};
 use crate::{
     disk::oracle::intact_end,
-    history::Place,
+    history::PartitionRef,
     model::uploads::{self, Uploads, shared_part},
     plan::LostObjects,
 };
 
 impl Cluster {
     pub(super) fn inject_object_loss(&mut self, objects: LostObjects) -> Effect {
-        let model = self.checkers.ghost();
+        let model = self.checkers.model();
         let mut segments = Vec::new();
-        for place in model
-            .places()
+        for partition_ref in model
+            .partition_table()
             .all()
-            .filter(|it| !model.places().is_gone(*it))
+            .filter(|it| !model.partition_table().is_gone(*it))
         {
-            let committed = Uploads::of(model, place).segments();
+            let committed = Uploads::of(model, partition_ref).segments();
             segments.extend(
                 committed
-                    .filter(|it| self.may_lose_object(place, it))
+                    .filter(|it| self.may_lose_object(partition_ref, it))
                     .map(|it| shared_part(it.attempt)),
             );
         }
@@ -57,14 +57,20 @@ impl Cluster {
         }
     }
 
-    fn may_lose_object(&self, place: Place, segment: &RemoteSegmentV1) -> bool {
-        let model = self.checkers.ghost();
-        let (directory, start) = (model.places().folder(place), model.local_start(place));
+    fn may_lose_object(&self, partition_ref: PartitionRef, segment: &RemoteSegmentV1) -> bool {
+        let model = self.checkers.model();
+        let (directory, start) = (
+            model.partition_table().directory_name(partition_ref),
+            model.local_start(partition_ref),
+        );
         let has_records =
             |node: &usize| intact_end(self.disk(*node), &directory, start, false) >= segment.end;
         let holders: Vec<usize> = match self.hosts.len() {
             1 => vec![0],
-            _ => model.in_sync_at_last_commit(place).into_iter().collect(),
+            _ => model
+                .in_sync_at_last_commit(partition_ref)
+                .into_iter()
+                .collect(),
         };
         segment.base >= start
             && !holders.is_empty()

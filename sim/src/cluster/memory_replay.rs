@@ -64,7 +64,7 @@ impl Cluster {
 
     /// Whether the disk still has what the node wrote: no fault has corrupted it, lied to it or dropped its dirty pages.
     pub(super) fn has_sound_disk(&self, node: usize) -> bool {
-        let model = self.checkers.ghost();
+        let model = self.checkers.model();
         model.health.of(node).corrupted.is_empty()
             && !model.has_lied(node)
             && !model.has_lost_dirty_pages(node)

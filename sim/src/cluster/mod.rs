@@ -250,17 +250,17 @@ impl Cluster {
 
     /// Runs until `limit`, until `done` returns true, or until a checker fails. Returns whether `done` ended the run.
     pub fn run(&mut self, limit: SimTime, mut done: impl FnMut(&Self) -> bool) -> bool {
-        let mut asked = self.engine.steps();
+        let mut requested = self.engine.steps();
         loop {
             if !self.checkers.findings().failed.is_empty() {
                 return false;
             }
             // `done` may scan every node and client, so it is not called after each event.
-            if self.engine.steps() >= asked {
+            if self.engine.steps() >= requested {
                 if done(self) {
                     return true;
                 }
-                asked = self.engine.steps() + POLL_EVERY;
+                requested = self.engine.steps() + POLL_EVERY;
             }
             let Some(happening) = self.engine.next(limit) else {
                 if done(self) {
@@ -333,7 +333,7 @@ impl Cluster {
 
     /// Returns how many nodes report a partition as offline.
     #[must_use]
-    pub fn offline_copies(&self, partition: &TopicPartition) -> usize {
+    pub fn offline_replicas(&self, partition: &TopicPartition) -> usize {
         let hosts = self.hosts.iter();
         hosts
             .filter(|host| host.offline.contains(partition))
@@ -414,12 +414,14 @@ impl Cluster {
             ClusterEvent::Late(event) => late_requests::happen(self, *event),
             ClusterEvent::Copy => copy::run_slice(self),
             ClusterEvent::Pause(turn) => lasting_faults::pause(self, turn),
-            ClusterEvent::CutOver => self.release_blocked_packets(),
+            ClusterEvent::NetworkHealed => self.release_blocked_packets(),
             ClusterEvent::Start { node } => self.start(node),
             ClusterEvent::Resume { node } => self.resume(node),
             ClusterEvent::Fault { index } => self.fire(index),
             ClusterEvent::RoomAgain { node } => self.hosts[node].device.limit_room(None),
-            ClusterEvent::StopAsked { node, incarnation } => self.stop_requested(node, incarnation),
+            ClusterEvent::StopRequested { node, incarnation } => {
+                self.stop_requested(node, incarnation)
+            }
             ClusterEvent::StopTooLong { node, incarnation } => {
                 self.stop_too_long(node, incarnation)
             }

@@ -119,9 +119,9 @@ impl Cluster {
     pub(super) fn device(&mut self, node: usize, ticket: u64) {
         let now = self.engine.now();
         let mut strike = self.plan.take_strike(node, ticket);
-        if let Some(refused) = strike.take_if(|strike| !self.will_fire(strike.index)) {
+        if let Some(skipped) = strike.take_if(|strike| !self.will_fire(strike.index)) {
             // The process lives on, so the operation ends as any other.
-            self.fire(refused.index);
+            self.fire(skipped.index);
         }
         if let Some(Strike { index, moment }) = strike
             && let Moment::Within(permille) = moment
@@ -309,7 +309,7 @@ impl Cluster {
         let now = self.engine.now();
         if let Some((at, arrival)) = self.network.close(now, link, at) {
             self.schedule_arrival(at, arrival);
-        } else if !self.network.is_cut(now, link, at.other()) {
+        } else if !self.network.is_partitioned(now, link, at.other()) {
             let delay = self.chance.magnitude(50_000..=2_000_000);
             let arrival = Arrival::new(link, at.other(), Packet::Closed);
             self.schedule_arrival(now.plus_nanos(delay), arrival);
@@ -460,7 +460,7 @@ impl Cluster {
         }
         self.expect_sent(node, connection, left);
         if side == Side::Acceptor {
-            self.decisive(node, Decisive::Answered);
+            self.decisive(node, Decisive::Responded);
         }
     }
 
@@ -534,15 +534,15 @@ impl Cluster {
     fn stopped(&mut self, node: usize) {
         let host = &mut self.hosts[node];
         let back = host.stopping.take();
-        let asked = host.status == Status::Stopping;
+        let requested = host.status == Status::Stopping;
         let words = host.last_words.clone();
-        if !asked {
+        if !requested {
             // Its last step may explain the fatal error.
             self.look(node);
         }
         self.end_operations(node);
         self.lose_process(node, false);
-        if asked {
+        if requested {
             self.node_changed(node, NodeChange::Stopped);
         } else {
             let words = words.unwrap_or_default();
@@ -577,10 +577,10 @@ impl Cluster {
     fn come_back(&mut self, node: usize, back: Option<super::host::PendingRestart>) {
         let nanos = match back {
             Some(back) => {
-                if let Some((damage, file)) = back.damage
-                    && self.corrupt_file(node, damage, &file)
+                if let Some((corruption, file)) = back.corruption
+                    && self.corrupt_file(node, corruption, &file)
                 {
-                    self.tally.fault(damage.kind()).effective += 1;
+                    self.tally.fault(corruption.kind()).effective += 1;
                 }
                 back.down_nanos
             }
@@ -595,7 +595,7 @@ impl Cluster {
 
     pub(super) fn log_view(&self, node: usize) -> model::LogView {
         let disk = &self.hosts[node].device.disk;
-        model::view(self.checkers.ghost().places(), disk)
+        model::view(self.checkers.model().partition_table(), disk)
     }
 
     /// Assembles a frame from the current contents of its file ranges.

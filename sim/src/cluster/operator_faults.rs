@@ -8,7 +8,7 @@ use super::{
     inject::{Effect, intact_after},
 };
 use crate::{
-    plan::{Endpoint, OperatorFault},
+    plan::{Endpoint, OperatorFault, node_index},
     time::SimTime,
 };
 
@@ -44,26 +44,28 @@ pub(super) fn inject(cluster: &mut Cluster, fault: &OperatorFault) -> Effect {
             node,
             ref properties,
         } => {
-            let config = &mut cluster.hosts[node].seat.config;
+            let config = &mut cluster.hosts[node_index(node)].seat.config;
             config.properties.extend(properties.iter().cloned());
-            restart(cluster, node);
+            restart(cluster, node_index(node));
         }
         OperatorFault::SetClock { node, off_ms } => {
-            if off_ms == cluster.hosts[node].clock.wrong_ms()
-                || !clock_budget::claim(cluster, node, off_ms)
+            if off_ms == cluster.hosts[node_index(node)].clock.wrong_ms()
+                || !clock_budget::claim(cluster, node_index(node), off_ms)
             {
                 return Effect::None;
             }
-            cluster.hosts[node].clock.set_wrong(off_ms);
+            cluster.hosts[node_index(node)].clock.set_wrong(off_ms);
         }
         OperatorFault::UseStore { node, store } => {
-            mistakes.endpoints.entry(node).or_default().0 = store;
-            restart(cluster, node);
+            mistakes.endpoints.entry(node_index(node)).or_default().0 = store;
+            restart(cluster, node_index(node));
         }
         OperatorFault::MisrouteStore(for_ms) => mistakes.misrouted_until = now.plus_millis(for_ms),
         OperatorFault::LoseObjects(objects) => return cluster.inject_object_loss(objects),
         OperatorFault::BackUp => return copy::back_up(cluster),
-        OperatorFault::StartCopy { forced, for_ms } => return copy::start(cluster, forced, for_ms),
+        OperatorFault::StartCopy { forced, for_ms } => {
+            return copy::start(cluster, forced.map(node_index), for_ms);
+        }
     }
     Effect::Now
 }

@@ -127,6 +127,7 @@ pub(super) fn first_listener(seat: &Seat) -> u16 {
 
 #[cfg(test)]
 mod tests {
+    use crate::plan::node_id;
     use std::{cell::RefCell, collections::VecDeque, rc::Rc};
 
     use bytes::{BufMut as _, Bytes, BytesMut};
@@ -142,9 +143,9 @@ mod tests {
     use crate::{
         checker::{Checkers, Phase},
         cluster::Surroundings,
-        history::Places,
+        history::PartitionTable,
         model::ReferenceModel,
-        network::{Cut, Ends},
+        network::{Ends, NetworkPath},
         node::{Node, Probe, Release, Seat},
         plan::{Fault, LinkFault, Plan, PlannedFault, Trigger},
         random::Streams,
@@ -312,7 +313,7 @@ mod tests {
         };
         let seats = vec![(seat(0), release.clone()), (seat(1), release)];
         let checkers = Checkers::new(
-            ReferenceModel::new(Places::new(Vec::new()), &[]),
+            ReferenceModel::new(PartitionTable::new(Vec::new()), &[]),
             Vec::new(),
         );
         let surroundings = Surroundings::default();
@@ -340,7 +341,7 @@ mod tests {
         for seed in 0..20 {
             let (mut cluster, seen) = pair(seed, None, 8);
             let faults = (1..=8).map(|time| {
-                let node = usize::try_from(time % 2).expect("small");
+                let node = node_id(usize::try_from(time % 2).expect("small"));
                 let fault = match time % 4 {
                     0 => Fault::Link {
                         node,
@@ -376,10 +377,13 @@ mod tests {
             let (mut cluster, seen) = pair(seed, None, 8);
             run_ms(&mut cluster, 100);
             cluster.enter(Phase::Safety);
-            let cut = Cut::all_listeners(Ends::Node(0), Ends::Node(1));
+            let blocked = NetworkPath::all_listeners(Ends::Node(NodeId(1)), Ends::Node(NodeId(2)));
             let faults = vec![PlannedFault {
                 when: Trigger::At(10),
-                what: Fault::Cut { cut, for_ms: 500 },
+                what: Fault::NetworkPartition {
+                    blocked,
+                    for_ms: 500,
+                },
             }];
             cluster.set_plan(Plan { faults });
             run_ms(&mut cluster, 100);

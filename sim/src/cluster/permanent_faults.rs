@@ -4,7 +4,7 @@ use super::{Cluster, inject::Effect};
 use crate::{
     checker::NodeChange,
     network::Ends,
-    plan::{Fault, LinkFault},
+    plan::{Fault, LinkFault, node_index},
 };
 
 impl Cluster {
@@ -25,7 +25,7 @@ impl Cluster {
         }) else {
             return Effect::None;
         };
-        let is_enough = self.hosts.len() >= 3 && self.checkers.ghost().has_quorum_without(node);
+        let is_enough = self.hosts.len() >= 3 && self.checkers.model().has_quorum_without(node);
         if !is_enough || self.hosts.iter().any(|host| host.is_left_behind) {
             return Effect::None;
         }
@@ -49,8 +49,8 @@ impl Cluster {
 /// Returns the node that a fault affects.
 fn concerned(fault: &Fault) -> Option<usize> {
     match fault {
-        Fault::Cut { cut, .. } => match (cut.from, cut.to) {
-            (Ends::Node(node), _) | (_, Ends::Node(node)) => Some(node),
+        Fault::NetworkPartition { blocked, .. } => match (blocked.from, blocked.to) {
+            (Ends::Node(node), _) | (_, Ends::Node(node)) => Some(node_index(node)),
             _ => None,
         },
         _ => fault.node(),
@@ -61,7 +61,7 @@ fn concerned(fault: &Fault) -> Option<usize> {
 pub(super) fn kind(fault: &Fault) -> &'static str {
     match fault {
         Fault::Aimed { fault, .. } => kind(fault),
-        Fault::Cut { .. } => "standing-cut",
+        Fault::NetworkPartition { .. } => "standing-cut",
         Fault::Link { .. } => "standing-slow",
         _ => "standing-crash",
     }

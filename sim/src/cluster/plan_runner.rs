@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     budget::Budget,
-    plan::{Decisive, Fault, Moment, OpKind, Plan, PlannedFault, Trigger},
+    plan::{Decisive, Fault, Moment, OpKind, Plan, PlannedFault, Trigger, node_id},
 };
 
 /// A fault that strikes at a certain storage operation.
@@ -72,7 +72,7 @@ impl PlanRunner {
     pub(super) fn watches_storage(&self, node: usize) -> bool {
         self.faults.iter().any(|fault| {
             !fault.done
-                && matches!(&fault.planned.when, Trigger::Storage { node: n, .. } if *n == node)
+                && matches!(&fault.planned.when, Trigger::Storage { node: n, .. } if *n == node_id(node))
         })
     }
 
@@ -90,7 +90,7 @@ impl PlanRunner {
             else {
                 continue;
             };
-            if fault.done || *wanted != node || !kind.covers(op) || !file.matches(path) {
+            if fault.done || *wanted != node_id(node) || !kind.covers(op) || !file.matches(path) {
                 continue;
             }
             fault.seen += 1;
@@ -120,7 +120,7 @@ impl PlanRunner {
             else {
                 continue;
             };
-            if fault.done || *wanted != node || *kind != event {
+            if fault.done || *wanted != node_id(node) || *kind != event {
                 continue;
             }
             fault.seen += 1;
@@ -160,18 +160,20 @@ pub(super) fn ends_process(fault: &Fault) -> bool {
             | Fault::PowerLoss { .. }
             | Fault::PowerLossAll { .. }
             | Fault::Wipe { .. }
-            | Fault::Damage { clean: false, .. }
+            | Fault::CorruptOffline { clean: false, .. }
     )
 }
 
 #[cfg(test)]
 mod tests {
+    use seedlog_core::ids::NodeId;
+
     use super::*;
     use crate::{aim::Aim, plan::Glob};
 
     fn moment_of(what: Fault) -> Moment {
         let when = Trigger::Storage {
-            node: 1,
+            node: NodeId(2),
             kind: OpKind::Any,
             file: Glob::any(),
             nth: 1,
@@ -189,10 +191,14 @@ mod tests {
         let crash = |node| Fault::Crash { node, down_ms: 5 };
         let aimed = Fault::Aimed {
             at: Aim::Controller,
-            fault: Box::new(crash(1)),
+            fault: Box::new(crash(NodeId(2))),
         };
-        assert_eq!(moment_of(crash(1)), Moment::After);
-        assert_eq!(moment_of(crash(0)), Moment::Before, "another node dies");
+        assert_eq!(moment_of(crash(NodeId(2))), Moment::After);
+        assert_eq!(
+            moment_of(crash(NodeId(1))),
+            Moment::Before,
+            "another node dies"
+        );
         assert_eq!(moment_of(aimed), Moment::Before, "whoever it is by then");
     }
 }

@@ -101,7 +101,8 @@ impl Cluster {
             (1 | 4, _) => {
                 let late = now.plus_millis(self.chance.magnitude(10..=10_000));
                 self.network.stall_link(link, late.min(until));
-                self.engine.schedule(late.min(until), ClusterEvent::CutOver);
+                self.engine
+                    .schedule(late.min(until), ClusterEvent::NetworkHealed);
                 ("is delayed", Some(frame))
             }
             _ => ("is lost", None),

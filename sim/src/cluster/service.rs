@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use super::{ClientId, Cluster, brokers};
 use crate::{
     client::ClientInput,
-    history::{Acks, Place},
+    history::{Acks, PartitionRef},
     model::{
         clocks::true_ms,
         uploads::{self, Uploads},
     },
-    plan::{Aim, Audit, Fault, LastingFault, Order, Trigger},
+    plan::{Aim, Audit, Fault, LastingFault, Order, Trigger, node_id},
     workload::{Drain, Producer, ProducerProfile, Target},
 };
 
@@ -47,7 +47,7 @@ type Step = Result<(), Unmet>;
 /// The records of a partition that have to go.
 #[derive(Clone, Copy, Debug)]
 struct Prefix {
-    place: Place,
+    partition_ref: PartitionRef,
     end: i64,
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn check(cluster: &mut Cluster) {
     let mut late = cluster.plan.waiting_for(&Trigger::End);
     late.retain(|index| matches!(cluster.plan.faults[*index].planned.what, Fault::Lasting(_)));
     let has_fault = !late.is_empty() || !cluster.disasters.lasting.active.is_empty();
-    if !has_fault || has_failed(cluster) || !cluster.checkers.ghost().is_whole() {
+    if !has_fault || has_failed(cluster) || !cluster.checkers.model().is_whole() {
         return;
     }
     match use_cluster(cluster, &late) {
@@ -99,7 +99,7 @@ fn use_cluster(cluster: &mut Cluster, late: &[usize]) -> Step {
         pass(cluster, OUTAGE_MS);
     }
     let prefixes: Vec<Prefix> = (targets.iter())
-        .map(|target| due_prefix(cluster, target.place))
+        .map(|target| due_prefix(cluster, target.partition_ref))
         .collect();
     eventually(cluster, isrs, 0, short_isr)?;
     confirm_store(cluster);
@@ -115,7 +115,7 @@ fn use_cluster(cluster: &mut Cluster, late: &[usize]) -> Step {
     await_clients(cluster, &[producer])?;
     // A writer and a retention of a few segments can outrun a reader for ever, as on Kafka.
     read_all(cluster, &targets)?;
-    let mut writes = cluster.checkers.ghost().writes();
+    let mut writes = cluster.checkers.model().writes();
     match writes.find(|(_, write)| write.invoked >= began && write.acked.is_none()) {
         Some((id, write)) => Err(Unmet {
             guarantee: "every acks=all write is acknowledged",
@@ -157,21 +157,21 @@ fn eventually(
 
 /// Returns the partitions of the first topic, in its latest incarnation.
 fn first_topic(cluster: &Cluster) -> Vec<Target> {
-    let places = cluster.checkers.ghost().places();
+    let partition_table = cluster.checkers.model().partition_table();
     let count = usize::try_from(cluster.topics[0].partitions).unwrap_or(1);
-    let target = |index| Target::new(places, places.newest(Place(index)));
+    let target = |index| Target::new(partition_table, partition_table.newest(PartitionRef(index)));
     (0..count).map(target).collect()
 }
 
 fn configure(cluster: &mut Cluster, name: &str, value: &str) -> Step {
     cluster.order(&Order::Configure {
-        place: 0,
+        partition_ref: 0,
         name: name.to_owned(),
         value: value.to_owned(),
     });
     let client = ClientId(cluster.visitors.len() - 1);
     eventually(cluster, "a topic can be configured", 0, |cluster| {
-        let image = cluster.checkers.ghost().committed_image();
+        let image = cluster.checkers.model().committed_image();
         let known = image.topic_configs(&cluster.topics[0].name).get(name);
         let is_done = cluster.is_idle(client) && known.is_some_and(|known| known == value);
         (!is_done).then(|| format!("{name} is {known:?} instead of {value}"))
@@ -221,7 +221,7 @@ fn free_long_segment(cluster: &mut Cluster, target: &Target) -> Step {
     configure(cluster, "internal.segment.bytes", SHORT_SEGMENT_BYTES)?;
     // The next write rolls the segment.
     pass(cluster, 3_000);
-    let prefix = due_prefix(cluster, target.place);
+    let prefix = due_prefix(cluster, target.partition_ref);
     let guarantee = "the disks shrink to the local retention";
     eventually(cluster, guarantee, 0, |cluster| on_disk(cluster, prefix))
 }
@@ -259,11 +259,17 @@ pub(crate) fn confirm_store(cluster: &mut Cluster) {
 }
 
 fn pause_follower(cluster: &mut Cluster) {
-    if let Some(node) = cluster.aim(Aim::Follower { place: 0, nth: 0 }) {
+    if let Some(node) = cluster.aim(Aim::Follower {
+        partition_ref: 0,
+        nth: 0,
+    }) {
         // This replaces a short pause that it may be in.
         cluster.hosts[node].paused_until = None;
         let for_ms = FOLLOWER_PAUSE_MS;
-        let fault = Fault::Pause { node, for_ms };
+        let fault = Fault::Pause {
+            node: node_id(node),
+            for_ms,
+        };
         cluster.trace.push_fault(cluster.moment(), &fault, false);
         cluster.inject(&fault);
         pass(cluster, for_ms + 1_000);
@@ -271,7 +277,7 @@ fn pause_follower(cluster: &mut Cluster) {
 }
 
 fn short_isr(cluster: &Cluster) -> Option<String> {
-    let mut topics = cluster.checkers.ghost().committed_image().topics();
+    let mut topics = cluster.checkers.model().committed_image().topics();
     topics.find_map(|topic| {
         let mut partitions = topic.partitions().iter();
         let short = partitions.find(|state| state.isr.len() < state.replicas.len())?;
@@ -280,22 +286,28 @@ fn short_isr(cluster: &Cluster) -> Option<String> {
 }
 
 /// All records so far have to go. Kafka keeps those of a tiered topic that it cannot upload.
-fn due_prefix(cluster: &Cluster, place: Place) -> Prefix {
-    let model = cluster.checkers.ghost();
+fn due_prefix(cluster: &Cluster, partition_ref: PartitionRef) -> Prefix {
+    let model = cluster.checkers.model();
     let end = if cluster.stores.right.is_full {
-        Uploads::of(model, place).committed_end()
+        Uploads::of(model, partition_ref).committed_end()
     } else {
-        let writes = model.writes().filter(|(_, write)| write.place == place);
+        let writes = model
+            .writes()
+            .filter(|(_, write)| write.partition_ref == partition_ref);
         let latest = writes
             .filter_map(|(_, write)| write.acked)
             .max_by_key(|(_, at)| *at);
         latest.map_or(0, |(acked, _)| acked.base)
     };
-    Prefix { place, end }
+    Prefix { partition_ref, end }
 }
 
 fn on_disk(cluster: &Cluster, prefix: Prefix) -> Option<String> {
-    let directory = cluster.checkers.ghost().places().folder(prefix.place);
+    let directory = cluster
+        .checkers
+        .model()
+        .partition_table()
+        .directory_name(prefix.partition_ref);
     (0..brokers(cluster)).find_map(|node| {
         let disk = cluster.disk(node);
         let oldest = disk.batches(disk.segments_in(&directory).next()?);
@@ -306,10 +318,10 @@ fn on_disk(cluster: &Cluster, prefix: Prefix) -> Option<String> {
 }
 
 fn in_store(cluster: &Cluster, prefix: Prefix) -> Option<String> {
-    let model = cluster.checkers.ghost();
+    let model = cluster.checkers.model();
     let mut objects = cluster.stores.right.objects.iter();
     let (key, _) = objects.find(|(key, content)| {
-        model.place_of_object(key) == Some(prefix.place)
+        model.partition_of_object(key) == Some(prefix.partition_ref)
             && uploads::offsets_of(key, content).is_some_and(|offsets| offsets.end <= prefix.end)
     })?;
     Some(format!("{key} still exists"))
@@ -347,18 +359,21 @@ fn run_audits(cluster: &mut Cluster) -> Step {
     let tenant = (cluster.plan.faults.iter()).find_map(|fault| match fault.planned.what {
         Fault::Audit {
             audit: Audit::Tenant,
-            place,
-        } => Some(place),
+            partition_ref,
+        } => Some(partition_ref),
         _ => None,
     });
-    clients.extend(tenant.and_then(|place| cluster.audit(Audit::Tenant, place, true)));
+    clients
+        .extend(tenant.and_then(|partition_ref| cluster.audit(Audit::Tenant, partition_ref, true)));
     await_clients(cluster, &clients)
 }
 
 fn read_all(cluster: &mut Cluster, targets: &[Target]) -> Step {
     let mut clients = Vec::new();
     for target in targets {
-        let stream = cluster.streams.numbered("reread", target.place.0 as u64);
+        let stream = cluster
+            .streams
+            .numbered("reread", target.partition_ref.0 as u64);
         let reader = Drain::new(brokers(cluster), target.clone(), stream);
         clients.push(cluster.add_client(Box::new(reader)));
     }

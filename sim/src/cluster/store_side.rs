@@ -157,13 +157,13 @@ impl Cluster {
                     (self.transfers.downloaded).update(|sum| sum + bytes.len() as u64);
                 }
                 if let StoreOp::Put { key, .. } | StoreOp::Delete { key } = &op
-                    && let Some(place) = self
+                    && let Some(partition_ref) = self
                         .checkers
                         .model_mut()
                         .see_object(key, self.stores.right.objects.get(key).map(|it| &it[..]))
                 {
                     let (check, moment) = (
-                        remote_log::check(self.checkers.ghost(), place),
+                        remote_log::check(self.checkers.model(), partition_ref),
                         self.moment(),
                     );
                     self.checkers.verdict(remote_log::NAME, moment).check(check);
@@ -204,7 +204,7 @@ impl Cluster {
             .right
             .objects
             .keys()
-            .filter(|key| self.checkers.ghost().is_orphan(key))
+            .filter(|key| self.checkers.model().is_orphan(key))
             .cloned()
             .collect()
     }

@@ -12,7 +12,7 @@ pub struct FaultTally {
     /// It changed something.
     pub effective: u64,
     /// The fault budget or the state of the node ruled it out.
-    pub refused: u64,
+    pub skipped: u64,
 }
 
 /// The counters of a run.
@@ -29,7 +29,7 @@ pub struct Tally {
     /// Produces acknowledged.
     pub acknowledged: u64,
     /// Failed Produce requests, by error code.
-    pub refusals: BTreeMap<i16, u64>,
+    pub rejections: BTreeMap<i16, u64>,
     /// The topics of the scenario exist.
     pub topics_ready: bool,
     /// Leader changes with writes in flight.

@@ -14,15 +14,15 @@ use seedlog_core::{
 use super::{Cluster, host::Status};
 use crate::{
     batch::HEADER,
-    history::Place,
-    model::METADATA_FOLDER,
+    history::PartitionRef,
+    model::METADATA_DIRECTORY,
     network::{End, LinkId},
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Taps {
     /// The partition of each open segment.
-    segments: BTreeMap<(usize, FileId), Place>,
+    segments: BTreeMap<(usize, FileId), PartitionRef>,
 
     /// The input being handled is a timeout.
     is_timer: bool,
@@ -84,34 +84,38 @@ impl Cluster {
         }
         for topic in delete_records(frame).unwrap_or_default().topics {
             for wanted in topic.partitions {
-                if let Some(place) = self.place_named(topic.name.as_str(), wanted.partition_index) {
+                if let Some(partition_ref) =
+                    self.partition_named(topic.name.as_str(), wanted.partition_index)
+                {
                     self.checkers
                         .model_mut()
-                        .see_delete_records(place, wanted.offset);
+                        .see_delete_records(partition_ref, wanted.offset);
                 }
             }
         }
     }
 
-    fn place_named(&self, topic: &str, partition: i32) -> Option<Place> {
-        let places = self.checkers.ghost().places();
+    fn partition_named(&self, topic: &str, partition: i32) -> Option<PartitionRef> {
+        let partition_table = self.checkers.model().partition_table();
         Some(
-            places
-                .newest(places.place(&crate::partition_table::topic_partition(topic, partition))?),
+            partition_table.newest(
+                partition_table
+                    .partition_ref(&crate::partition_table::topic_partition(topic, partition))?,
+            ),
         )
     }
 
-    fn place_of_segment(&self, path: &str) -> Option<Place> {
+    fn partition_of_segment(&self, path: &str) -> Option<PartitionRef> {
         let (directory, _) = path.strip_suffix(".log")?.split_once('/')?;
         let (topic, partition) = directory.rsplit_once('-')?;
-        self.place_named(topic, partition.parse().ok()?)
+        self.partition_named(topic, partition.parse().ok()?)
     }
 
     pub(super) fn tap_storage(&mut self, node: usize, op: &FileOp) {
         match op {
             FileOp::Open { file, path, .. } => {
-                if let Some(place) = self.place_of_segment(path.relative()) {
-                    self.taps.segments.insert((node, *file), place);
+                if let Some(partition_ref) = self.partition_of_segment(path.relative()) {
+                    self.taps.segments.insert((node, *file), partition_ref);
                 } else if self.taps.is_timer
                     && path.name().starts_with("replication-offset-checkpoint")
                 {
@@ -124,7 +128,7 @@ impl Cluster {
             }
             FileOp::Write { file, data, .. } => {
                 if data.head.as_slice().len() >= HEADER
-                    && let Some(place) = self.taps.segments.get(&(node, *file))
+                    && let Some(partition_ref) = self.taps.segments.get(&(node, *file))
                 {
                     let model = self.checkers.model_mut();
                     let base = data
@@ -134,9 +138,9 @@ impl Cluster {
                         .copied()
                         .map_or(0, i64::from_be_bytes);
                     let disk = &self.hosts[node].device.disk;
-                    let is_repaired = model.see_repair(node, *place, base, disk);
+                    let is_repaired = model.see_repair(node, *partition_ref, base, disk);
                     let batch = [data.head.as_slice(), &data.body].concat();
-                    model.see_append(node, *place, &batch, self.engine.now());
+                    model.see_append(node, *partition_ref, &batch, self.engine.now());
                     if is_repaired {
                         self.count("replica-repaired");
                     }
@@ -157,7 +161,7 @@ impl Cluster {
                 self.count_on(node, "directory-removal")
             }
             FileOp::Rename { to, .. }
-                if to.relative().starts_with(METADATA_FOLDER)
+                if to.relative().starts_with(METADATA_DIRECTORY)
                     && to.name().ends_with(".checkpoint") =>
             {
                 self.count_on(node, "metadata-snapshot")
@@ -201,11 +205,11 @@ impl Cluster {
     }
 
     fn is_new_epoch(&self, partition: &TopicPartition, epoch: Epoch) -> bool {
-        let model = self.checkers.ghost();
+        let model = self.checkers.model();
         model
-            .places()
-            .place(partition)
-            .is_some_and(|place| model.agreed_epoch(place) < Some(epoch))
+            .partition_table()
+            .partition_ref(partition)
+            .is_some_and(|partition_ref| model.agreed_epoch(partition_ref) < Some(epoch))
     }
 
     /// The controller's timers show only in why a leader is replaced.

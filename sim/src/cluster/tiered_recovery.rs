@@ -22,11 +22,13 @@ use super::{
 use crate::{
     clock::Clock,
     disk::{Disk, Survival},
-    history::Place,
-    model::RetentionConfigs,
-    model::uploads::{self, Uploads},
+    history::PartitionRef,
+    model::{
+        RetentionConfigs,
+        uploads::{self, Uploads},
+    },
     partition_table::real,
-    plan::{Fault, StoreFault, TieredRecovery},
+    plan::{Fault, StoreFault, TieredRecovery, node_id},
     workload::{Target, configure_topic},
 };
 
@@ -41,14 +43,14 @@ pub(super) struct Moment {
     /// By node.
     retention: Vec<RetentionConfigs>,
     /// The committed end of each remote log, and its in-sync replicas.
-    logs: BTreeMap<Place, (i64, BTreeSet<usize>)>,
+    logs: BTreeMap<PartitionRef, (i64, BTreeSet<usize>)>,
 }
 
 impl Moment {
     fn of(cluster: &Cluster) -> Self {
-        let model = cluster.checkers.ghost();
+        let model = cluster.checkers.model();
         let tiered = model
-            .places()
+            .partition_table()
             .of_clients()
             .filter(|it| Uploads::of(model, *it).segments().next().is_some());
         let log = |it| {
@@ -67,12 +69,14 @@ impl Moment {
         }
     }
 
-    fn places(&self, cluster: &Cluster) -> Vec<Place> {
-        let model = cluster.checkers.ghost();
+    fn partition_refs(&self, cluster: &Cluster) -> Vec<PartitionRef> {
+        let model = cluster.checkers.model();
         self.logs
             .keys()
             .copied()
-            .filter(|it| model.drained_bounds(*it).is_some() && !model.places().is_gone(*it))
+            .filter(|it| {
+                model.drained_bounds(*it).is_some() && !model.partition_table().is_gone(*it)
+            })
             .collect()
     }
 }
@@ -84,7 +88,7 @@ pub(super) fn inject(cluster: &mut Cluster, step: TieredRecovery) -> Effect {
             cluster.stores.moment = (!cluster.stores.has_lost).then(|| Moment::of(cluster));
             return Effect::Later;
         }
-        _ if !cluster.checkers.ghost().is_whole() || !cluster.all_ready() => None,
+        _ if !cluster.checkers.model().is_whole() || !cluster.all_ready() => None,
         TieredRecovery::Restore => restore(cluster),
         TieredRecovery::Adopt => adopt(cluster),
         TieredRecovery::Disable => disable(cluster),
@@ -103,12 +107,12 @@ fn restore(cluster: &mut Cluster) -> Outcome {
         .stores
         .moment
         .clone()
-        .filter(|it| !it.places(cluster).is_empty());
+        .filter(|it| !it.partition_refs(cluster).is_empty());
     let moment = earlier
         .filter(|_| !cluster.chance.one_in(3))
         .unwrap_or_else(|| Moment::of(cluster));
-    let places = Some(moment.places(cluster)).filter(|it| !it.is_empty())?;
-    let model = cluster.checkers.ghost();
+    let partition_refs = Some(moment.partition_refs(cluster)).filter(|it| !it.is_empty())?;
+    let model = cluster.checkers.model();
     let first = (0..cluster.hosts.len())
         .find(|it| model.is_voter(*it) && cluster.hosts[*it].seat.config.is_broker())?;
     let disks = cluster
@@ -133,16 +137,20 @@ fn restore(cluster: &mut Cluster) -> Outcome {
             )));
         }
     };
-    let model = cluster.checkers.ghost();
+    let model = cluster.checkers.model();
     let is_false = |gap: &&Gap| {
-        model.places().place(&gap.partition).is_some_and(|first| {
-            let place = model.places().newest(first);
-            let offsets = gap.offsets.start.max(model.deletable(place))..gap.offsets.end;
-            let is_lost = lost.as_ref().is_some_and(|(at, it)| {
-                *at == place && it.start <= offsets.start && offsets.end <= it.end
-            });
-            places.contains(&place) && !offsets.is_empty() && !is_lost
-        })
+        model
+            .partition_table()
+            .partition_ref(&gap.partition)
+            .is_some_and(|first| {
+                let partition_ref = model.partition_table().newest(first);
+                let offsets =
+                    gap.offsets.start.max(model.deletable(partition_ref))..gap.offsets.end;
+                let is_lost = lost.as_ref().is_some_and(|(at, it)| {
+                    *at == partition_ref && it.start <= offsets.start && offsets.end <= it.end
+                });
+                partition_refs.contains(&partition_ref) && !offsets.is_empty() && !is_lost
+            })
     };
     if let Some(gap) = gaps.iter().find(is_false) {
         return Some(Err((
@@ -163,13 +171,19 @@ fn restore(cluster: &mut Cluster) -> Outcome {
 }
 
 fn read(cluster: &mut Cluster, new: &mut Cluster, moment: &Moment, gaps: &[Gap]) {
-    let places = moment.places(cluster);
-    let required = places.iter().map(|place| {
-        let name = real(cluster.checkers.ghost().places().partition(*place));
+    let partition_refs = moment.partition_refs(cluster);
+    let required = partition_refs.iter().map(|partition_ref| {
+        let name = real(
+            cluster
+                .checkers
+                .model()
+                .partition_table()
+                .partition(*partition_ref),
+        );
         let gaps = gaps.iter().filter(|it| it.partition == name);
         Required {
-            place: *place,
-            offsets: 0..moment.logs[place].0,
+            partition_ref: *partition_ref,
+            offsets: 0..moment.logs[partition_ref].0,
             except: gaps.map(|it| it.offsets.clone()).collect(),
         }
     });
@@ -186,29 +200,32 @@ fn read(cluster: &mut Cluster, new: &mut Cluster, moment: &Moment, gaps: &[Gap])
 }
 
 /// In half of the runs, removes a chunk, or an index that a later one follows. Returns the offsets that are then lost.
-fn lose_an_object(cluster: &Cluster, new: &mut Cluster) -> Option<(Place, std::ops::Range<i64>)> {
-    let (model, objects) = (cluster.checkers.ghost(), &mut new.stores.right.objects);
+fn lose_an_object(
+    cluster: &Cluster,
+    new: &mut Cluster,
+) -> Option<(PartitionRef, std::ops::Range<i64>)> {
+    let (model, objects) = (cluster.checkers.model(), &mut new.stores.right.objects);
     let mut all = Vec::from_iter(objects.iter().filter_map(|(key, it)| {
         Some((
             key.clone(),
-            model.place_of_object(key)?,
+            model.partition_of_object(key)?,
             uploads::offsets_of(key, it)?,
         ))
     }));
     if all.is_empty() || new.chance.one_in(2) {
         return None;
     }
-    let (key, place, offsets) = all.swap_remove(new.chance.index(all.len()));
+    let (key, partition_ref, offsets) = all.swap_remove(new.chance.index(all.len()));
     // Without the latest index, an upload cannot be told from one that never finished.
     let is_followed = all
         .iter()
-        .any(|it| it.1 == place && it.0.ends_with(".index") && it.2.start >= offsets.end);
+        .any(|it| it.1 == partition_ref && it.0.ends_with(".index") && it.2.start >= offsets.end);
     let lost = if key.ends_with(".chunk") {
         offsets
     } else {
         is_followed.then_some(0..0)?
     };
-    objects.remove(&key).map(|_| (place, lost))
+    objects.remove(&key).map(|_| (partition_ref, lost))
 }
 
 /// Performs requests for the restore command, which is killed after `budget` of them.
@@ -262,7 +279,9 @@ fn start(
         .and_then(|it| it.cluster_id)
         .expect("the plan has an identity");
     new.hosts[first].device.disk = disk.snapshot(&mut new.chance).expect("the disk works");
-    new.inject(&Fault::Join { node: first });
+    new.inject(&Fault::Join {
+        node: node_id(first),
+    });
     forced_quorum::bring_back_the_others(new, first);
     Ok((id, history))
 }
@@ -286,7 +305,7 @@ fn copy_history(
 
 /// The survivor's metadata lacks the commits of uploads whose records have left its disk.
 fn adopt(cluster: &mut Cluster) -> Outcome {
-    let (moment, model) = (cluster.stores.moment.as_ref()?, cluster.checkers.ghost());
+    let (moment, model) = (cluster.stores.moment.as_ref()?, cluster.checkers.model());
     let survivor = (0..cluster.hosts.len()).find(|it| model.is_voter(*it))?;
     let (mut disks, old) = (copy::snapshots(cluster)?, &moment.disks.as_ref()?[survivor]);
     let files = |disk: &Disk| {
@@ -313,14 +332,14 @@ fn adopt(cluster: &mut Cluster) -> Outcome {
             Bytes::copy_from_slice(old.read_file(&name)?),
         )?;
     }
-    let survives = |it: &Place| {
+    let survives = |it: &PartitionRef| {
         disks.len() == 1
             || moment.logs[it].1.contains(&survivor)
                 && model.in_sync_at_last_commit(*it).contains(&survivor)
     };
     let required = Vec::from_iter(
         moment
-            .places(cluster)
+            .partition_refs(cluster)
             .into_iter()
             .filter(survives)
             .map(Required::all),
@@ -346,10 +365,12 @@ fn adopt(cluster: &mut Cluster) -> Outcome {
 
 /// Turns tiering off for one topic through faults, and on again.
 fn disable(cluster: &mut Cluster) -> Outcome {
-    let (moment, model) = (Moment::of(cluster), cluster.checkers.ghost());
-    let places = moment.places(cluster);
-    let target = Target::new(model.places(), *places.first()?);
-    let is_disabled = |place: Place| Target::new(model.places(), place).topic == target.topic;
+    let (moment, model) = (Moment::of(cluster), cluster.checkers.model());
+    let partition_refs = moment.partition_refs(cluster);
+    let target = Target::new(model.partition_table(), *partition_refs.first()?);
+    let is_disabled = |partition_ref: PartitionRef| {
+        Target::new(model.partition_table(), partition_ref).topic == target.topic
+    };
     let mut new = copy::of(cluster, moment.disks?, None)?;
     new.stores.right.objects = moment.objects;
     let configure = |new: &mut Cluster, name, value| {
@@ -373,7 +394,7 @@ fn disable(cluster: &mut Cluster) -> Outcome {
         .right
         .objects
         .keys()
-        .find(|it| model.place_of_object(it).is_some_and(is_disabled))
+        .find(|it| model.partition_of_object(it).is_some_and(is_disabled))
     {
         if new.now() > deadline {
             return Some(Err((
@@ -392,16 +413,16 @@ fn disable(cluster: &mut Cluster) -> Outcome {
     }
     configure(&mut new, "remote.storage.enable", "true");
     new.run(new.now().plus_millis(10_000), |_| false);
-    let required = places.iter().map(|&place| {
+    let required = partition_refs.iter().map(|&partition_ref| {
         // Local retention may have gone on until tiering ended.
-        let start = if is_disabled(place) {
-            first_offset(&new, &model.places().folder(place))
+        let start = if is_disabled(partition_ref) {
+            first_offset(&new, &model.partition_table().directory_name(partition_ref))
         } else {
             0
         };
         Required {
             offsets: start..i64::MAX,
-            ..Required::all(place)
+            ..Required::all(partition_ref)
         }
     });
     let required = Vec::from_iter(required);

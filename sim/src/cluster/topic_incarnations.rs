@@ -13,48 +13,48 @@ impl Cluster {
     pub(super) fn attribute_probe(&mut self, node: usize) {
         let (probe, checkers) = (&mut self.probe, &mut self.checkers);
         probe.partitions.retain_mut(|partition| {
-            partition.place = checkers.admit(&partition.partition, partition.topic_id);
-            let places = checkers.ghost().places();
-            let Some(place) = partition.place else {
+            partition.partition_ref = checkers.admit(&partition.partition, partition.topic_id);
+            let partition_table = checkers.model().partition_table();
+            let Some(partition_ref) = partition.partition_ref else {
                 return true;
             };
-            if places.is_any_gone() {
-                partition.partition = places.partition(place).clone();
+            if partition_table.is_any_gone() {
+                partition.partition = partition_table.partition(partition_ref).clone();
             }
-            !places.is_gone(place)
+            !partition_table.is_gone(partition_ref)
         });
-        if !checkers.ghost().places().is_any_gone() {
+        if !checkers.model().partition_table().is_any_gone() {
             return;
         }
         let topic_ids = &mut self.hosts[node].topic_ids;
         topic_ids.clear();
         probe.assigned.retain_mut(|assigned| {
             topic_ids.insert(assigned.partition.clone(), assigned.topic_id);
-            let place = checkers.admit(&assigned.partition, assigned.topic_id);
-            let places = checkers.ghost().places();
-            if let Some(place) = place {
-                assigned.partition = places.partition(place).clone();
+            let partition_ref = checkers.admit(&assigned.partition, assigned.topic_id);
+            let partition_table = checkers.model().partition_table();
+            if let Some(partition_ref) = partition_ref {
+                assigned.partition = partition_table.partition(partition_ref).clone();
             }
-            place.is_none_or(|place| !places.is_gone(place))
+            partition_ref.is_none_or(|partition_ref| !partition_table.is_gone(partition_ref))
         });
     }
 
     /// Passes a broker event to the checkers, unless its topic's deletion was requested.
     pub(super) fn emit_event(&mut self, node: usize, event: &Event) {
         let moment = self.moment();
-        if !self.checkers.ghost().places().is_any_gone() {
+        if !self.checkers.model().partition_table().is_any_gone() {
             return self.checkers.see(moment, &Seen::Event { node, event });
         }
         let mut event = event.clone();
         if let Some((partition, topic_id)) = subject(&mut event) {
             let known = self.hosts[node].topic_ids.get(partition).copied();
             let topic_id = topic_id.or(known).unwrap_or(Uuid::ZERO);
-            if let Some(place) = self.checkers.admit(partition, topic_id) {
-                let places = self.checkers.ghost().places();
-                if places.is_gone(place) {
+            if let Some(partition_ref) = self.checkers.admit(partition, topic_id) {
+                let partition_table = self.checkers.model().partition_table();
+                if partition_table.is_gone(partition_ref) {
                     return;
                 }
-                *partition = places.partition(place).clone();
+                *partition = partition_table.partition(partition_ref).clone();
             }
         }
         let event = &event;
@@ -63,12 +63,17 @@ impl Cluster {
 
     /// Sets a history entry's partition index from its topic id.
     pub(super) fn attribute_note(&mut self, topic_id: Uuid, note: &mut Note) {
-        let Some(place) = note.place_mut() else {
+        let Some(partition_ref) = note.partition_state_mut() else {
             return;
         };
-        let named = partition_table::real(self.checkers.ghost().places().partition(*place));
+        let named = partition_table::real(
+            self.checkers
+                .model()
+                .partition_table()
+                .partition(*partition_ref),
+        );
         if let Some(own) = self.checkers.admit(&named, topic_id) {
-            *place = own;
+            *partition_ref = own;
         }
     }
 }
@@ -92,7 +97,7 @@ fn subject(event: &mut Event) -> Option<(&mut TopicPartition, Option<Uuid>)> {
             ..
         } => Some((partition, Some(*topic_id))),
         Event::LogOpened { partition, .. }
-        | Event::TailCut { partition, .. }
+        | Event::TailTruncated { partition, .. }
         | Event::IndexRebuilt { partition, .. }
         | Event::PartitionOffline { partition, .. }
         | Event::DiskFull { partition, .. }
@@ -102,8 +107,8 @@ fn subject(event: &mut Event) -> Option<(&mut TopicPartition, Option<Uuid>)> {
         | Event::BecameFollower { partition, .. }
         | Event::LogDiverged { partition, .. }
         | Event::IsrProposed { partition, .. }
-        | Event::IsrRefused { partition, .. }
-        | Event::PayloadRefused { partition, .. }
+        | Event::IsrRejected { partition, .. }
+        | Event::PayloadRejected { partition, .. }
         | Event::HighWatermark { partition, .. }
         | Event::FutureTimestamp { partition, .. } => Some((partition, None)),
         _ => None,

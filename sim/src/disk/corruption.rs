@@ -9,11 +9,11 @@ use crate::{plan::Glob, random::Stream};
 
 /// A kind of corruption at rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Damage {
+pub enum Corruption {
     /// One bit flips.
     FlipBit,
     /// The file is truncated.
-    Cut,
+    Truncate,
     /// The file reads as zeros from some position on.
     Zero,
     /// The file is gone.
@@ -24,14 +24,14 @@ pub enum Damage {
     FlipField,
 }
 
-impl Damage {
+impl Corruption {
     /// Returns the counter name.
     #[must_use]
     pub const fn kind(self) -> &'static str {
         match self {
             Self::FlipBit => "bit-flip",
             Self::FlipField => "field-flip",
-            Self::Cut => "file-cut",
+            Self::Truncate => "file-cut",
             Self::Zero => "file-zeroed",
             Self::Remove => "file-lost",
             Self::RemoveDirectory => "directory-lost",
@@ -57,23 +57,23 @@ impl CorruptionSite {
 
 impl Disk {
     /// Corrupts a random matching file; `None` if no non-empty file matches. Data that is only in the page cache is not affected.
-    pub fn damage(
+    pub fn corrupt(
         &mut self,
-        damage: Damage,
+        corruption: Corruption,
         file: &Glob,
         stream: &mut Stream,
     ) -> Option<CorruptionSite> {
-        self.corrupt_except(damage, file, &[], stream)
+        self.corrupt_except(corruption, file, &[], stream)
     }
 
     pub(crate) fn corrupt_except(
         &mut self,
-        damage: Damage,
+        corruption: Corruption,
         file: &Glob,
         spared: &[String],
         stream: &mut Stream,
     ) -> Option<CorruptionSite> {
-        if damage == Damage::FlipField {
+        if corruption == Corruption::FlipField {
             return self.flip_field(file, stream);
         }
         let files = self.tree.walk().into_iter();
@@ -100,18 +100,18 @@ impl Disk {
         } else {
             safe - 1 - stream.index(safe.div_ceil(LAST_PART))
         };
-        match damage {
-            Damage::FlipBit | Damage::FlipField => {
+        match corruption {
+            Corruption::FlipBit | Corruption::FlipField => {
                 content.flip_bit(at, stream.below(8).to_le_bytes()[0])
             }
-            Damage::Cut => content.corrupt(at, false),
-            Damage::Zero => content.corrupt(at, true),
-            Damage::Remove => self.tree.lose_file(id),
-            Damage::RemoveDirectory => self.lose_directory_of(&path, id),
+            Corruption::Truncate => content.corrupt(at, false),
+            Corruption::Zero => content.corrupt(at, true),
+            Corruption::Remove => self.tree.lose_file(id),
+            Corruption::RemoveDirectory => self.lose_directory_of(&path, id),
         }
         self.step += 1;
         self.ledger.drop_corrupted(&self.tree, id);
-        let at = if matches!(damage, Damage::Remove | Damage::RemoveDirectory) {
+        let at = if matches!(corruption, Corruption::Remove | Corruption::RemoveDirectory) {
             0
         } else {
             at

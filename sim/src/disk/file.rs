@@ -82,10 +82,10 @@ impl Content {
             self.note_length(seq, false);
             self.cache.resize(end, 0);
         }
-        let mut place = at;
+        let mut partition_ref = at;
         for part in parts {
-            self.cache[place..place + part.len()].copy_from_slice(part);
-            place += part.len();
+            self.cache[partition_ref..partition_ref + part.len()].copy_from_slice(part);
+            partition_ref += part.len();
         }
     }
 

@@ -31,7 +31,7 @@ mod tests;
 mod tree;
 mod view;
 
-pub use corruption::{CorruptionSite, Damage};
+pub use corruption::{Corruption, CorruptionSite};
 pub use device::{Device, DeviceEvent, DiskFault, DiskTally, InFlight, Latency};
 pub use fields::field_bits;
 pub use file::Survival;

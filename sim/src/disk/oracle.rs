@@ -54,7 +54,7 @@ impl Disk {
 
 /// Returns the batches of a directory that end at or after an offset, in order.
 #[must_use]
-pub fn marks_from(disk: &Disk, directory: &str, from: i64) -> Vec<StoredBatch> {
+pub fn batches_from(disk: &Disk, directory: &str, from: i64) -> Vec<StoredBatch> {
     let mut found = Vec::new();
     for segment in disk.segments_in(directory).rev() {
         let batches = disk.batches(segment);

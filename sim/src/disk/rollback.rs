@@ -9,7 +9,7 @@ use seedlog_core::{
 };
 
 use super::{CorruptionSite, Disk, InodeId, Survival, SyncScope, ledger::Ledger};
-use crate::{model::METADATA_FOLDER, plan::Glob, random::Stream};
+use crate::{model::METADATA_DIRECTORY, plan::Glob, random::Stream};
 
 impl Disk {
     /// Returns an atomic copy in which everything is durable; `None` while the cache holds data whose fsync lied.
@@ -127,7 +127,7 @@ impl Disk {
     /// replica was removed from this disk.
     pub(crate) fn with_unwritten_offsets(
         &self,
-        known: &crate::partition_table::Places,
+        known: &crate::partition_table::PartitionTable,
     ) -> Vec<(TopicPartition, String)> {
         let mut files = self
             .unwritten
@@ -143,14 +143,17 @@ impl Disk {
         let directories = self
             .names_in("")
             .filter(|name| is_unwritten && is_partition(name));
-        let removed = known.all().filter(|_| is_unwritten).filter_map(|place| {
-            let (partition, topic_id) = (
-                crate::partition_table::real(known.partition(place)),
-                known.topic_id(place)?,
-            );
-            let is_removed = self.names_in("").all(|name| *name != partition.to_string());
-            is_removed.then(|| (partition, topic_id.to_string()))
-        });
+        let removed = known
+            .all()
+            .filter(|_| is_unwritten)
+            .filter_map(|partition_ref| {
+                let (partition, topic_id) = (
+                    crate::partition_table::real(known.partition(partition_ref)),
+                    known.topic_id(partition_ref)?,
+                );
+                let is_removed = self.names_in("").all(|name| *name != partition.to_string());
+                is_removed.then(|| (partition, topic_id.to_string()))
+            });
         directories.filter_map(identify).chain(removed).collect()
     }
 
@@ -185,5 +188,5 @@ fn is_partition(directory: &str) -> bool {
     let index = directory
         .rsplit_once('-')
         .map(|(_, index)| index.parse::<u32>());
-    directory != METADATA_FOLDER && matches!(index, Some(Ok(_)))
+    directory != METADATA_DIRECTORY && matches!(index, Some(Ok(_)))
 }

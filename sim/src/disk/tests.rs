@@ -8,7 +8,7 @@ use seedlog_core::storage::{
     StorageOp, SyncTarget, WriteData, contract,
 };
 
-use super::{Damage, Device, DeviceEvent, DiskFault, Latency, Survival};
+use super::{Corruption, Device, DeviceEvent, DiskFault, Latency, Survival};
 use crate::{
     batch::{self, ValueId},
     engine::Engine,
@@ -353,8 +353,8 @@ fn ledger_knows_since_when_a_batch_is_durable() {
     );
     bench.sync(&[], &[root()]).unwrap();
     assert!(durable(&bench).is_some());
-    let corrupted = bench.device.disk.damage(
-        Damage::FlipBit,
+    let corrupted = bench.device.disk.corrupt(
+        Corruption::FlipBit,
         &Glob::new("*.log"),
         &mut Streams::new(1).stream("damage"),
     );

@@ -12,7 +12,7 @@ use seedlog_core::ids::TopicPartition;
 use super::{
     execution::LocalFuture,
     failure::with_causes,
-    faults::{Action, Victim},
+    faults::{Action, DeviceFault, Victim},
     simulation::CANARY_TOPIC,
     world::{self, TEST},
 };
@@ -138,6 +138,37 @@ impl Sim {
     #[track_caller]
     pub fn power_loss(&self, broker: i32) {
         inject(&Action::PowerLoss(node(broker)));
+    }
+
+    /// Leaves a broker's disk without free space.
+    #[track_caller]
+    pub fn fill_disk(&self, broker: i32) {
+        inject(&Action::Device(node(broker), DeviceFault::FullDisk));
+    }
+
+    /// Holds back every operation of a broker's disk for this long. [`heal`](Self::heal) releases none that is already held.
+    #[track_caller]
+    pub fn stall_disk(&self, broker: i32, duration: Duration) {
+        let for_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        inject(&Action::Device(
+            node(broker),
+            DeviceFault::StalledDisk { for_ms },
+        ));
+    }
+
+    /// Makes a broker's next fsync fail.
+    #[track_caller]
+    pub fn fail_fsync(&self, broker: i32) {
+        inject(&Action::Device(node(broker), DeviceFault::FailedFsync));
+    }
+
+    /// Moves a broker's wall clock ahead, or back by a negative number of milliseconds. [`heal`](Self::heal) does not move it back.
+    #[track_caller]
+    pub fn shift_clock(&self, broker: i32, by_ms: i64) {
+        inject(&Action::Device(
+            node(broker),
+            DeviceFault::ClockJump { by_ms },
+        ));
     }
 
     /// Separates these brokers from the other brokers. Clients reach both sides.

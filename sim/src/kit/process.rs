@@ -323,11 +323,10 @@ impl Runtime for Simulated {
 
     fn check_deletion(&self, topic: &str) -> Result<(), Error> {
         world::with(|world| {
-            let places = world.cluster.jury().ghost().places();
-            if places
-                .all()
-                .any(|place| places.partition(place).topic.as_str() == topic)
-            {
+            let partition_table = world.cluster.jury().model().partition_table();
+            if partition_table.all().any(|partition_ref| {
+                partition_table.partition(partition_ref).topic.as_str() == topic
+            }) {
                 return Err(Error::Invalid(format!(
                     "the checkers watch topic {topic:?}: to delete it, create it with Admin::create_topic instead of Simulation::topic"
                 )));

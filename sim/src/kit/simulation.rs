@@ -102,7 +102,7 @@ impl Simulation {
         self
     }
 
-    /// Changes the underlying [`Scenario`], to add disk and clock faults or more of the simulator's own clients.
+    /// Changes the underlying [`Scenario`], to add the simulator's own clients or a planted bug. It is for Seedlog's developers.
     pub fn scenario(mut self, change: fn(Scenario) -> Scenario) -> Self {
         self.extensions.push(change);
         self

@@ -5,7 +5,7 @@ use seedlog_core::ids::Epoch;
 use super::{ReferenceModel, Write};
 use crate::{
     batch::SeenRecord,
-    history::{Acks, Place},
+    history::{Acks, PartitionRef},
     time::SimTime,
 };
 
@@ -15,9 +15,9 @@ pub enum AllowedLoss {
     /// It was unsynced at a power loss, and no fsync was guaranteed.
     Unsynced,
     /// It was corrupted at rest, and the broker reports that.
-    Damaged,
+    Corrupted,
     /// Recovery truncated it at a corruption above the checkpointed flushed offset.
-    PastMark,
+    PastCheckpoint,
     /// The disk lied or was replaced, so no guarantee holds.
     Beyond,
     /// Retention or DeleteRecords removed it.
@@ -40,8 +40,8 @@ struct AckDetails {
 
 impl ReferenceModel {
     /// Whether an allowed loss may have taken something that was written at or after `written`.
-    pub(crate) fn may_have_lost(&self, place: Place, written: SimTime) -> bool {
-        self.partitions[place.0]
+    pub(crate) fn may_have_lost(&self, partition_ref: PartitionRef, written: SimTime) -> bool {
+        self.partitions[partition_ref.0]
             .losses_of(written, None)
             .next()
             .is_some()
@@ -49,14 +49,19 @@ impl ReferenceModel {
 
     /// Returns why the record at an offset may be missing though it was acknowledged at `acked`.
     #[must_use]
-    pub fn excuse(&self, place: Place, offset: i64, acked: SimTime) -> Option<AllowedLoss> {
-        self.excuse_in_epoch(place, offset, acked, None)
+    pub fn excuse(
+        &self,
+        partition_ref: PartitionRef,
+        offset: i64,
+        acked: SimTime,
+    ) -> Option<AllowedLoss> {
+        self.excuse_in_epoch(partition_ref, offset, acked, None)
     }
 
     /// Like [`Self::excuse`], with the leader epoch of the acknowledgement if that is known.
     pub(crate) fn excuse_in_epoch(
         &self,
-        place: Place,
+        partition_ref: PartitionRef,
         offset: i64,
         acked: SimTime,
         epoch: Option<Epoch>,
@@ -66,35 +71,45 @@ impl ReferenceModel {
             epoch,
             on_disks: false,
         };
-        self.excuse_in(place, offset, ack)
+        self.excuse_in(partition_ref, offset, ack)
     }
 
     /// Like [`Self::excuse`], for a fetched record. A stale replica may still serve records that an unclean election removed.
     #[must_use]
     pub fn excuse_of_record(
         &self,
-        place: Place,
+        partition_ref: PartitionRef,
         record: &SeenRecord,
         read: SimTime,
     ) -> Option<AllowedLoss> {
-        self.excuse_in_epoch(place, record.offset, read, Some(Epoch(record.leader_epoch)))
+        self.excuse_in_epoch(
+            partition_ref,
+            record.offset,
+            read,
+            Some(Epoch(record.leader_epoch)),
+        )
     }
 
     /// Like [`Self::excuse`], with the details of the acknowledgement.
-    fn excuse_in(&self, place: Place, offset: i64, ack: AckDetails) -> Option<AllowedLoss> {
-        let state = &self.partitions[place.0];
+    fn excuse_in(
+        &self,
+        partition_ref: PartitionRef,
+        offset: i64,
+        ack: AckDetails,
+    ) -> Option<AllowedLoss> {
+        let state = &self.partitions[partition_ref.0];
         if self.lied.len() >= state.guarantee.min_isr {
             return Some(AllowedLoss::Beyond);
         }
         if offset < state.start {
             return Some(AllowedLoss::Trimmed);
         }
-        if self.is_corrupt_everywhere(place) && self.is_offline(place) {
-            return Some(AllowedLoss::Damaged);
+        if self.is_corrupt_everywhere(partition_ref) && self.is_offline(partition_ref) {
+            return Some(AllowedLoss::Corrupted);
         }
         let mut past_checkpoint = state.past_checkpoint.iter();
         if past_checkpoint.any(|(at, from)| ack.at <= *at && *from <= offset) {
-            return Some(AllowedLoss::PastMark);
+            return Some(AllowedLoss::PastCheckpoint);
         }
         let mut lost = state.losses_of(ack.at, ack.epoch);
         let loss = lost.find(|loss| (loss.by_disk || !ack.on_disks) && loss.from <= offset)?;
@@ -109,7 +124,7 @@ impl ReferenceModel {
     #[must_use]
     pub fn excuse_of_leader(
         &self,
-        place: Place,
+        partition_ref: PartitionRef,
         offset: i64,
         acked: SimTime,
         epoch: Option<Epoch>,
@@ -119,14 +134,21 @@ impl ReferenceModel {
             epoch,
             on_disks: false,
         };
-        self.excuse_of_one(place, offset, ack)
+        self.excuse_of_one(partition_ref, offset, ack)
     }
 
-    fn excuse_of_one(&self, place: Place, offset: i64, ack: AckDetails) -> Option<AllowedLoss> {
+    fn excuse_of_one(
+        &self,
+        partition_ref: PartitionRef,
+        offset: i64,
+        ack: AckDetails,
+    ) -> Option<AllowedLoss> {
         let epoch = ack.epoch;
-        let excuse = self.excuse_in(place, offset, ack);
-        let state = &self.partitions[place.0];
-        let Some(epoch) = epoch.filter(|_| excuse.is_none() && state.guarantee.copies > 1) else {
+        let excuse = self.excuse_in(partition_ref, offset, ack);
+        let state = &self.partitions[partition_ref.0];
+        let Some(epoch) =
+            epoch.filter(|_| excuse.is_none() && state.guarantee.replication_factor > 1)
+        else {
             return excuse;
         };
         // A record that was eventually committed is guaranteed, regardless of `acks`.
@@ -147,20 +169,22 @@ impl ReferenceModel {
             on_disks: write.on_disks,
         };
         if write.acks == Acks::Leader {
-            self.excuse_of_one(write.place, offset, ack)
+            self.excuse_of_one(write.partition_ref, offset, ack)
         } else {
-            self.excuse_in(write.place, offset, ack)
+            self.excuse_in(write.partition_ref, offset, ack)
         }
     }
 
     /// Whether each loss was an unclean election that kept a record of the previous such leader.
-    pub(crate) fn has_only_separate_unclean_elections(&self, place: Place) -> bool {
-        let losses = self.partitions[place.0].losses.since(SimTime::START);
+    pub(crate) fn has_only_separate_unclean_elections(&self, partition_ref: PartitionRef) -> bool {
+        let losses = self.partitions[partition_ref.0]
+            .losses
+            .since(SimTime::START);
         let epochs: Option<Vec<_>> = losses
             .map(|it| it.epoch.filter(|_| it.is_unclean))
             .collect();
         let has_record = |pair: &[Epoch]| {
-            self.committed(place)
+            self.committed(partition_ref)
                 .iter()
                 .any(|it| (pair[0].0..pair[1].0).contains(&it.epoch))
         };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::marks_from;
+use super::batches_from;
 use crate::{
     digest::Digest,
     disk::{Disk, StoredBatch},
@@ -41,7 +41,7 @@ impl Batches {
     ) {
         let from = self.looked.get(&node).copied().unwrap_or_default().min(end);
         // Include the predecessor of the first new batch.
-        let batches = marks_from(disk, directory, from.saturating_sub(1));
+        let batches = batches_from(disk, directory, from.saturating_sub(1));
         let mut before: Option<&StoredBatch> = None;
         for batch in &batches {
             if is_corrupt || batch.last >= end {

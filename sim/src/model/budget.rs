@@ -1,7 +1,7 @@
 //! Tracks whether a run and its partitions are within the fault budget.
 
 use super::ReferenceModel;
-use crate::{history::Place, time::SimTime};
+use crate::{history::PartitionRef, time::SimTime};
 
 impl ReferenceModel {
     /// The injector keeps the budget from now on, so no disk fault or outage allows a loss of fsynced records.
@@ -18,25 +18,25 @@ impl ReferenceModel {
     }
 
     /// Whether a partition must recover by itself, whatever its replicas went through.
-    pub(super) fn must_recover(&self, place: Place) -> bool {
-        self.is_strict() && self.left_behind.is_empty() && !self.is_lossy(place)
+    pub(super) fn must_recover(&self, partition_ref: PartitionRef) -> bool {
+        self.is_strict() && self.left_behind.is_empty() && !self.is_lossy(partition_ref)
     }
 
     /// Returns the lowest offset that may have left the log.
-    pub(crate) fn first_lost(&self, place: Place) -> Option<i64> {
-        if self.is_beyond_any() || self.is_corrupt_everywhere(place) {
+    pub(crate) fn first_lost(&self, partition_ref: PartitionRef) -> Option<i64> {
+        if self.is_beyond_any() || self.is_corrupt_everywhere(partition_ref) {
             return Some(0);
         }
-        self.lost_since(place, SimTime::START)
+        self.lost_since(partition_ref, SimTime::START)
     }
 
-    pub(crate) fn is_lossy(&self, place: Place) -> bool {
-        self.first_lost(place).is_some()
+    pub(crate) fn is_lossy(&self, partition_ref: PartitionRef) -> bool {
+        self.first_lost(partition_ref).is_some()
     }
 
     /// Whether no fault has changed what a replica fsynced.
-    pub(crate) fn is_intact(&self, node: usize, place: Place) -> bool {
-        !self.is_beyond(node) && !self.is_corrupt_on(node, place)
+    pub(crate) fn is_intact(&self, node: usize, partition_ref: PartitionRef) -> bool {
+        !self.is_beyond(node) && !self.is_corrupt_on(node, partition_ref)
     }
 
     /// Whether two disks, or the only one, have lost segments. This bounds the audits' topics, which have no model.
@@ -65,8 +65,8 @@ impl ReferenceModel {
             || health.corrupted.iter().any(|it| it.ends_with(".log"))
     }
 
-    pub(crate) fn in_sync_at_last_commit(&self, place: Place) -> Vec<usize> {
-        self.partitions[place.0].holders.nodes()
+    pub(crate) fn in_sync_at_last_commit(&self, partition_ref: PartitionRef) -> Vec<usize> {
+        self.partitions[partition_ref.0].holders.nodes()
     }
 
     /// A node's permanent fault ends after all.

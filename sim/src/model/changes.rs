@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{LogView, ReferenceModel, holders::Since, safe_ends, view};
-use crate::{checker::NodeChange, disk::Disk, history::Place, time::SimTime};
+use crate::{checker::NodeChange, disk::Disk, history::PartitionRef, time::SimTime};
 
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
@@ -32,20 +32,21 @@ impl ReferenceModel {
                 let lost = self.lose(at, node, before, disk, true);
                 self.fsync_losses.entry(node).or_default().extend(lost);
             }
-            NodeChange::Damaged(done) => {
+            NodeChange::Corrupted(done) => {
                 let directory = done.path.split('/').next().unwrap_or_default();
-                for place in self.places.all() {
-                    let is_own = self.places.folder(place) == directory;
+                for partition_ref in self.partition_table.all() {
+                    let is_own = self.partition_table.directory_name(partition_ref) == directory;
                     if is_own && done.path.ends_with(".log") {
-                        self.see_corruption(at, node, place, disk);
+                        self.see_corruption(at, node, partition_ref, disk);
                     }
                 }
             }
             NodeChange::Restored { before } => {
-                for (place, from) in self.lose(at, node, before, disk, false) {
+                for (partition_ref, from) in self.lose(at, node, before, disk, false) {
                     // The replica may end below the log start offset.
-                    let end = safe_ends(disk, &self.places.folder(place)).written;
-                    let state = &mut self.partitions[place.0];
+                    let end = safe_ends(disk, &self.partition_table.directory_name(partition_ref))
+                        .written;
+                    let state = &mut self.partitions[partition_ref.0];
                     let from = if end > 0 { from.min(end) } else { from };
                     state.lose(at, node, (from, state.end()), true);
                 }
@@ -57,7 +58,7 @@ impl ReferenceModel {
                 let replicated = self
                     .partitions
                     .iter_mut()
-                    .filter(|it| it.guarantee.copies > 1);
+                    .filter(|it| it.guarantee.replication_factor > 1);
                 replicated.for_each(|state| state.lose(at, node, (0, i64::MAX), true));
             }
             NodeChange::Started => self.started(node, disk),
@@ -68,8 +69,8 @@ impl ReferenceModel {
             | NodeChange::StopOverdue
             | NodeChange::GaveUp(_)
             | NodeChange::Panicked(_) => {
-                for (place, from) in self.fsync_losses.remove(&node).unwrap_or_default() {
-                    self.partitions[place.0].lose(at, node, (from, i64::MAX), false);
+                for (partition_ref, from) in self.fsync_losses.remove(&node).unwrap_or_default() {
+                    self.partitions[partition_ref.0].lose(at, node, (from, i64::MAX), false);
                 }
             }
             NodeChange::LeftBehind => {
@@ -81,11 +82,16 @@ impl ReferenceModel {
                     self.unreliable.remove(&node);
                 }
             }
-            NodeChange::StopAsked => {}
+            NodeChange::StopRequested => {}
         }
         let is_unclean =
             change.ends_process() && (has_stale_marker || disk.read_file(CLEAN_SHUTDOWN).is_none());
-        if is_unclean || matches!(change, NodeChange::Restored { .. } | NodeChange::Damaged(_)) {
+        if is_unclean
+            || matches!(
+                change,
+                NodeChange::Restored { .. } | NodeChange::Corrupted(_)
+            )
+        {
             for state in &mut self.partitions {
                 state.holders.record(node, Since::Interrupted);
             }
@@ -93,11 +99,12 @@ impl ReferenceModel {
     }
 
     fn end_process(&mut self, at: SimTime, node: usize, disk: &Disk) {
-        for place in self.places.all() {
-            let is_own = self.places.is_own(place, disk);
-            let safe = is_own.then(|| safe_ends(disk, &self.places.folder(place)));
-            let copies = &mut self.partitions[place.0].replicas;
-            copies.end_process(at, node, safe.unwrap_or_default());
+        for partition_ref in self.partition_table.all() {
+            let is_own = self.partition_table.is_own(partition_ref, disk);
+            let safe = is_own
+                .then(|| safe_ends(disk, &self.partition_table.directory_name(partition_ref)));
+            let replicas = &mut self.partitions[partition_ref.0].replicas;
+            replicas.end_process(at, node, safe.unwrap_or_default());
         }
     }
 
@@ -108,7 +115,7 @@ impl ReferenceModel {
         for state in &mut self.partitions {
             state.holders.record(node, Since::Emptied);
             let replica = state.replicas.replicas().get(&node);
-            let end = if state.guarantee.copies == 1 {
+            let end = if state.guarantee.replication_factor == 1 {
                 i64::MAX
             } else {
                 replica.map_or(0, |replica| replica.end)
@@ -120,14 +127,14 @@ impl ReferenceModel {
     }
 
     fn started(&mut self, node: usize, disk: &Disk) {
-        for place in self.places.all() {
-            let state = &mut self.partitions[place.0];
+        for partition_ref in self.partition_table.all() {
+            let state = &mut self.partitions[partition_ref.0];
             if !state.corrupted.contains(&node) && !self.lied.contains(&node) {
                 state.offline.remove(&node);
                 state.losses.bound(node, state.deletion.end);
             }
             state.flushed_offset.entry(node).or_default();
-            state.read_flushed_offset(node, self.places.partition(place), disk);
+            state.read_flushed_offset(node, self.partition_table.partition(partition_ref), disk);
         }
     }
 
@@ -139,11 +146,11 @@ impl ReferenceModel {
         before: &LogView,
         disk: &Disk,
         goes_on: bool,
-    ) -> Vec<(Place, i64)> {
-        let after = view(&self.places, disk);
+    ) -> Vec<(PartitionRef, i64)> {
+        let after = view(&self.partition_table, disk);
         let mut all = Vec::new();
-        for (place, batches) in before {
-            let left = after.get(place).map_or(&[][..], Vec::as_slice);
+        for (partition_ref, batches) in before {
+            let left = after.get(partition_ref).map_or(&[][..], Vec::as_slice);
             let left: BTreeSet<u64> = left
                 .iter()
                 .map(|flushed_offset| flushed_offset.digest)
@@ -152,14 +159,14 @@ impl ReferenceModel {
                 .iter()
                 .find(|flushed_offset| !left.contains(&flushed_offset.digest));
             if let Some(lost) = lost {
-                let state = &mut self.partitions[place.0];
-                let is_only = state.guarantee.copies == 1;
+                let state = &mut self.partitions[partition_ref.0];
+                let is_only = state.guarantee.replication_factor == 1;
                 let end = batches
                     .last()
                     .map_or(i64::MAX, |flushed_offset| flushed_offset.last + 1);
                 let to = if goes_on || is_only { i64::MAX } else { end };
                 state.lose(at, node, (lost.base, to), false);
-                all.push((*place, lost.base));
+                all.push((*partition_ref, lost.base));
             }
         }
         all

@@ -9,33 +9,33 @@ use super::{PartitionModel, ReferenceModel};
 use crate::{
     batch::ValueId,
     checker::Seen,
-    history::{Note, Place},
+    history::{Note, PartitionRef},
 };
 
 impl ReferenceModel {
     /// Returns a partition's index, registering its topic id if that is new. A recreated topic gets the original's guarantees.
-    pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<Place> {
-        let (place, first) = self.places.admit(named, topic_id)?;
-        if place.0 == self.partitions.len() {
+    pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<PartitionRef> {
+        let (partition_ref, first) = self.partition_table.admit(named, topic_id)?;
+        if partition_ref.0 == self.partitions.len() {
             self.partitions
                 .push(PartitionModel::new(self.partitions[first.0].at_first));
-            self.partitions[place.0].losses.is_strict = self.is_strict();
+            self.partitions[partition_ref.0].losses.is_strict = self.is_strict();
         }
-        Some(place)
+        Some(partition_ref)
     }
 
     pub(super) fn retire(&mut self, topic_id: Uuid) {
-        self.places.retire(topic_id);
+        self.partition_table.retire(topic_id);
         let Self {
-            places,
+            partition_table,
             writes,
             deleted_writes,
             ..
         } = self;
         writes.retain(|id, write| {
-            let is_gone = places.is_gone(write.place);
+            let is_gone = partition_table.is_gone(write.partition_ref);
             if is_gone {
-                deleted_writes.insert(*id, (write.place, write.values));
+                deleted_writes.insert(*id, (write.partition_ref, write.values));
             }
             !is_gone
         });
@@ -48,17 +48,17 @@ impl ReferenceModel {
             return false;
         };
         match note {
-            Note::Invoked { place, .. }
-            | Note::Polled { place, .. }
-            | Note::Reset { place, .. }
-            | Note::Bounds { place, .. }
-            | Note::Drained { place, .. }
-            | Note::Unreadable { place, .. }
-            | Note::Ordered { place, .. }
-            | Note::Obeyed { place, .. }
-            | Note::Declined { place, .. } => self.places.is_gone(*place),
+            Note::Invoked { partition_ref, .. }
+            | Note::Polled { partition_ref, .. }
+            | Note::Reset { partition_ref, .. }
+            | Note::Bounds { partition_ref, .. }
+            | Note::Drained { partition_ref, .. }
+            | Note::Unreadable { partition_ref, .. }
+            | Note::Ordered { partition_ref, .. }
+            | Note::Obeyed { partition_ref, .. }
+            | Note::Declined { partition_ref, .. } => self.partition_table.is_gone(*partition_ref),
             Note::Transmitted { write }
-            | Note::Answered { write, .. }
+            | Note::Responded { write, .. }
             | Note::Settled { write, .. } => self.deleted_writes.contains_key(write),
             _ => false,
         }
@@ -66,13 +66,13 @@ impl ReferenceModel {
 
     /// Returns the partition that a value was written to, even if its topic was deleted.
     #[must_use]
-    pub fn home_of(&self, value: ValueId) -> Option<Place> {
+    pub fn home_of(&self, value: ValueId) -> Option<PartitionRef> {
         let (_, id) = self.by_value.range(..=value).next_back()?;
         let alive = self.writes.get(id);
-        let (place, values) = match alive {
-            Some(write) => (write.place, write.values),
+        let (partition_ref, values) = match alive {
+            Some(write) => (write.partition_ref, write.values),
             None => *self.deleted_writes.get(id)?,
         };
-        (value.0 < values.first.0 + u64::from(values.count)).then_some(place)
+        (value.0 < values.first.0 + u64::from(values.count)).then_some(partition_ref)
     }
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, btree_map::Entry};
 use seedlog_core::config::OverrideMap;
 
 use super::{ReferenceModel, setting::Setting};
-use crate::{batch::HEADER, history::Place, time::SimTime};
+use crate::{batch::HEADER, history::PartitionRef, time::SimTime};
 
 /// The bit of a batch's attributes.
 const LOG_APPEND_TIME: i64 = 1 << 3;
@@ -172,18 +172,24 @@ impl ReferenceModel {
     }
 
     /// Returns the offset below which retention or a DeleteRecords request allows records to be deleted.
-    pub(crate) fn deletable(&self, place: Place) -> i64 {
-        self.partitions[place.0].deletion.bound
+    pub(crate) fn deletable(&self, partition_ref: PartitionRef) -> i64 {
+        self.partitions[partition_ref.0].deletion.bound
     }
 
     /// A node submits the write of a batch.
-    pub(crate) fn see_append(&mut self, node: usize, place: Place, batch: &[u8], at: SimTime) {
-        self.partitions[place.0]
+    pub(crate) fn see_append(
+        &mut self,
+        node: usize,
+        partition_ref: PartitionRef,
+        batch: &[u8],
+        at: SimTime,
+    ) {
+        self.partitions[partition_ref.0]
             .replicas
             .batches
             .see_append(node, batch);
         let header = batch.first_chunk().expect("a batch has a header");
-        let deletion = &mut self.partitions[place.0].deletion;
+        let deletion = &mut self.partitions[partition_ref.0].deletion;
         let clocks = self.health.clocks;
         deletion.append(header, clocks.earliest_ms(at));
         deletion.expire(
@@ -204,27 +210,27 @@ impl ReferenceModel {
     }
 
     /// A DeleteRecords request reaches a broker; -1 stands for the high watermark.
-    pub(crate) fn see_delete_records(&mut self, place: Place, offset: i64) {
-        let deletion = &mut self.partitions[place.0].deletion;
+    pub(crate) fn see_delete_records(&mut self, partition_ref: PartitionRef, offset: i64) {
+        let deletion = &mut self.partitions[partition_ref.0].deletion;
         if offset <= deletion.end {
             deletion.allow(if offset == -1 { deletion.end } else { offset });
         }
     }
 
     /// A replica reports its log start. Only the part that the model allows counts as deleted.
-    pub(super) fn see_start(&mut self, place: Place, start: i64) {
-        let state = &mut self.partitions[place.0];
+    pub(super) fn see_start(&mut self, partition_ref: PartitionRef, start: i64) {
+        let state = &mut self.partitions[partition_ref.0];
         state.start = state.start.max(start.min(state.deletion.bound));
         let uploads = &mut state.deletion.uploads;
         uploads.local_start = uploads.local_start.max(start.min(uploads.end));
     }
 
     /// The scenario has moved an empty partition to an offset.
-    pub(crate) fn start_at(&mut self, place: Place, offset: i64) {
-        let deletion = &mut self.partitions[place.0].deletion;
+    pub(crate) fn start_at(&mut self, partition_ref: PartitionRef, offset: i64) {
+        let deletion = &mut self.partitions[partition_ref.0].deletion;
         (deletion.end, deletion.uploads.committed_start) = (offset, offset);
-        self.see_delete_records(place, offset);
-        self.see_start(place, offset);
+        self.see_delete_records(partition_ref, offset);
+        self.see_start(partition_ref, offset);
     }
 }
 

@@ -15,7 +15,7 @@ pub struct Guarantee {
     /// Whether replicas fsync before they acknowledge.
     pub durable: bool,
     /// The replication factor.
-    pub copies: usize,
+    pub replication_factor: usize,
     /// `min.insync.replicas`.
     pub min_isr: usize,
     /// `unclean.leader.election.enable`.
@@ -28,7 +28,7 @@ impl Guarantee {
     pub const fn single(durable: bool) -> Self {
         Self {
             durable,
-            copies: 1,
+            replication_factor: 1,
             min_isr: 1,
             unclean: false,
         }

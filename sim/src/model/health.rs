@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{METADATA_FOLDER, clocks::ClockErrors, disk_failures::DiskFailures};
+use super::{METADATA_DIRECTORY, clocks::ClockErrors, disk_failures::DiskFailures};
 use crate::{
     checker::NodeChange,
     group::OFFSETS_RETENTION,
     network::Ends,
-    plan::{Audit, ClockFault, Fault, LinkFault, OpKind, Order, PlannedDiskFault},
+    plan::{Audit, ClockFault, Fault, LinkFault, OpKind, Order, PlannedDiskFault, node_index},
     time::SimTime,
 };
 
@@ -92,7 +92,7 @@ impl NodeHealth {
             .split_once('/')
             .map(|(directory, _)| directory.to_owned());
         self.io_errors.insert(
-            directory.filter(|directory| kind != OpKind::Sync && directory != METADATA_FOLDER),
+            directory.filter(|directory| kind != OpKind::Sync && directory != METADATA_DIRECTORY),
             at,
         );
     }
@@ -110,7 +110,7 @@ impl NodeHealth {
         self.io_errors.contains_key(&Some(directory.to_owned()))
     }
 
-    fn cut(&mut self, until: SimTime) {
+    fn block(&mut self, until: SimTime) {
         let timeout = self
             .millis("replica.socket.timeout.ms", 30_000)
             .max(CONNECT_TIMEOUT_MS);
@@ -191,7 +191,7 @@ impl Health {
         match change {
             NodeChange::Started | NodeChange::Stopped => {}
             NodeChange::Ready => self.stopped.retain(|it| *it != node),
-            NodeChange::StopAsked => {
+            NodeChange::StopRequested => {
                 self.stopped.insert(node);
                 self.has_had_fault |= self.stopped.len() > 1;
             }
@@ -207,9 +207,9 @@ impl Health {
                 (health.down_since, health.starting_since) = (None, Some(at));
             }
             NodeChange::Ready => (health.starting_since, health.ready_since) = (None, Some(at)),
-            NodeChange::StopAsked => health.ready_since = None,
+            NodeChange::StopRequested => health.ready_since = None,
             NodeChange::LostDirty { .. } => health.see_io_error(at, OpKind::Sync, ""),
-            NodeChange::Damaged(done) => {
+            NodeChange::Corrupted(done) => {
                 health.corrupted.insert(done.path.clone());
             }
             NodeChange::Wiped => (health.was_wiped, health.corrupted) = (true, BTreeSet::new()),
@@ -234,7 +234,7 @@ impl Health {
                 node,
                 fault: ClockFault::Stall { for_ms },
             } => {
-                let health = self.of_mut(node);
+                let health = self.of_mut(node_index(node));
                 health.paused_until = health.paused_until.max(at.plus_millis(for_ms));
                 health.slowed_until = health.slowed_until.max(health.paused_until);
             }
@@ -246,19 +246,20 @@ impl Health {
                     | PlannedDiskFault::NoInodes { for_ms }
                     | PlannedDiskFault::ReadOnly { for_ms }),
             } => {
-                let health = self.of_mut(node);
+                let health = self.of_mut(node_index(node));
                 if matches!(fault, PlannedDiskFault::ReadOnly { .. }) {
                     health.disk.see_read_only(at.plus_millis(for_ms));
                 }
                 health.slowed_until = health.slowed_until.max(at.plus_millis(for_ms));
             }
             Fault::PowerLoss { node, down_ms, .. } => {
-                self.of_mut(node).cut(at.plus_millis(down_ms))
+                self.of_mut(node_index(node)).block(at.plus_millis(down_ms))
             }
             Fault::PowerLossAll { down_ms, .. } => self.partition_all(at.plus_millis(down_ms)),
             Fault::Link { node, fault } => {
-                self.of_mut(node).has_rejected |= matches!(fault, LinkFault::Refuse { .. });
-                self.of_mut(node).resets += u32::from(fault == LinkFault::Reset);
+                self.of_mut(node_index(node)).has_rejected |=
+                    matches!(fault, LinkFault::Refuse { .. });
+                self.of_mut(node_index(node)).resets += u32::from(fault == LinkFault::Reset);
                 let for_ms = match fault {
                     LinkFault::Reset | LinkFault::HalfOpen => 0,
                     LinkFault::Refuse { for_ms }
@@ -266,21 +267,23 @@ impl Health {
                     | LinkFault::Stall { for_ms }
                     | LinkFault::Slow { for_ms, .. } => for_ms,
                 };
-                self.of_mut(node).cut(at.plus_millis(for_ms));
+                self.of_mut(node_index(node)).block(at.plus_millis(for_ms));
             }
             Fault::FailRequests { node, for_ms } => {
                 // It may break any number of connections.
-                self.of_mut(node).resets += 2;
-                self.of_mut(node).cut(at.plus_millis(for_ms));
+                self.of_mut(node_index(node)).resets += 2;
+                self.of_mut(node_index(node)).block(at.plus_millis(for_ms));
             }
             // Without one of its two ends, the rest of the cluster is whole.
-            Fault::Cut { cut, for_ms }
+            Fault::NetworkPartition { blocked, for_ms }
             | Fault::Jam {
-                path: cut, for_ms, ..
-            } => match (cut.from, cut.to) {
+                path: blocked,
+                for_ms,
+                ..
+            } => match (blocked.from, blocked.to) {
                 (Ends::Node(node), _) | (_, Ends::Node(node)) => {
-                    if let Some(health) = self.nodes.get_mut(node) {
-                        health.cut(at.plus_millis(for_ms));
+                    if let Some(health) = self.nodes.get_mut(node_index(node)) {
+                        health.block(at.plus_millis(for_ms));
                     }
                 }
                 _ => self.partition_all(at.plus_millis(for_ms)),
@@ -294,14 +297,14 @@ impl Health {
         for health in &mut self.nodes {
             health.slowed_until = health.slowed_until.min(at);
             let planned = std::mem::take(&mut health.partitioned_until);
-            health.cut(at);
+            health.block(at);
             health.partitioned_until = health.partitioned_until.min(planned);
         }
     }
 
     fn partition_all(&mut self, until: SimTime) {
         for health in &mut self.nodes {
-            health.cut(until);
+            health.block(until);
         }
     }
 }

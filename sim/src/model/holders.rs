@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use seedlog_core::ids::{Epoch, NodeId};
 
 use super::ReferenceModel;
-use crate::{history::Place, node::PartitionProbe};
+use crate::{history::PartitionRef, node::PartitionProbe};
 
 /// What happened to a replica since it was last in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,21 +76,27 @@ impl Holders {
 
 impl ReferenceModel {
     /// The newest leader shows its ISR.
-    pub(super) fn see_holders(&mut self, place: Place, leader: &PartitionProbe, metadata_end: i64) {
+    pub(super) fn see_holders(
+        &mut self,
+        partition_ref: PartitionRef,
+        leader: &PartitionProbe,
+        metadata_end: i64,
+    ) {
         let (isr, maximal) = (
             self.nodes_of(&leader.isr),
             self.nodes_of(&leader.maximal_isr),
         );
         let committed = self
-            .committed_state(place)
+            .committed_state(partition_ref)
             .map(|state| self.nodes_of(&state.isr));
-        let has_min_isr = isr.len() >= self.min_isr(place, metadata_end).0;
-        let is_outdated = Some(leader.leader_epoch) < self.agreed_epoch(place);
+        let has_min_isr = isr.len() >= self.min_isr(partition_ref, metadata_end).0;
+        let is_outdated = Some(leader.leader_epoch) < self.agreed_epoch(partition_ref);
         // One step may commit with a replica, and then learn that the controller has removed it.
-        let mut committed_with = self.partitions[place.0].holders.last_isr.clone();
-        committed_with.retain(|node| self.log_end(*node, place) >= Some(leader.high_watermark));
+        let mut committed_with = self.partitions[partition_ref.0].holders.last_isr.clone();
+        committed_with
+            .retain(|node| self.log_end(*node, partition_ref) >= Some(leader.high_watermark));
 
-        let partition_state = &mut self.partitions[place.0];
+        let partition_state = &mut self.partitions[partition_ref.0];
         let holders = &mut partition_state.holders;
         let now = (leader.leader_epoch, leader.high_watermark);
         let before = std::mem::replace(&mut holders.high_watermark, now);
@@ -128,20 +134,20 @@ impl ReferenceModel {
     pub(super) fn see_proposal(
         &mut self,
         leader: usize,
-        place: Place,
+        partition_ref: PartitionRef,
         epoch: Epoch,
         isr: &[NodeId],
     ) {
-        let (min_isr, _) = self.min_isr(place, self.health.of(leader).metadata_end);
-        if isr.len() >= min_isr && self.agreed_epoch(place) <= Some(epoch) {
+        let (min_isr, _) = self.min_isr(partition_ref, self.health.of(leader).metadata_end);
+        if isr.len() >= min_isr && self.agreed_epoch(partition_ref) <= Some(epoch) {
             let isr = self.nodes_of(isr);
-            self.partitions[place.0].holders.narrow(&isr);
+            self.partitions[partition_ref.0].holders.narrow(&isr);
         }
     }
 
     /// Whether a replica that was in sync at the last commit is missing from an ISR.
-    pub(crate) fn has_dropped_holder(&self, place: Place, isr: &[usize]) -> bool {
-        self.partitions[place.0]
+    pub(crate) fn has_dropped_holder(&self, partition_ref: PartitionRef, isr: &[usize]) -> bool {
+        self.partitions[partition_ref.0]
             .holders
             .possible
             .iter()
@@ -149,8 +155,8 @@ impl ReferenceModel {
     }
 
     /// Whether the replicas that are not gone for good show, by themselves, that one of them has every guaranteed record.
-    pub(crate) fn must_have_leader(&self, place: Place) -> bool {
-        let state = &self.partitions[place.0];
+    pub(crate) fn must_have_leader(&self, partition_ref: PartitionRef) -> bool {
+        let state = &self.partitions[partition_ref.0];
         let Holders { sure, possible, .. } = &state.holders;
         let is_intact = |node: &usize| !state.offline.contains(node);
         let live: Vec<Since> = sure
@@ -161,49 +167,60 @@ impl ReferenceModel {
             .map(|(_, since)| *since)
             .collect();
         // Under `durable`, at most one disk has lost anything.
-        let has_two = state.guarantee.durable && live.len() >= 2 && !self.have_diverged(place);
+        let has_two =
+            state.guarantee.durable && live.len() >= 2 && !self.have_diverged(partition_ref);
         // Records behind an I/O error are intact, and out of reach until a restart.
         let is_unreadable = |node: &usize| !is_intact(node) && state.io_errors.contains(node);
         let is_reachable = |node: &usize| !self.is_left_behind(*node) && !is_unreadable(node);
         let has_all = !live.is_empty() && possible.iter().all(is_reachable);
         let is_new = !state.holders.was_led && self.left_behind.is_empty();
-        self.must_recover(place) || live.contains(&Since::Nothing) || has_two || has_all || is_new
+        self.must_recover(partition_ref)
+            || live.contains(&Since::Nothing)
+            || has_two
+            || has_all
+            || is_new
     }
 
     /// Describes what [`Self::must_have_leader`] goes by, with broker ids.
-    pub(crate) fn describe_holders(&self, place: Place) -> String {
-        self.partitions[place.0].holders.describe()
+    pub(crate) fn describe_holders(&self, partition_ref: PartitionRef) -> String {
+        self.partitions[partition_ref.0].holders.describe()
     }
 
     /// Whether a replica has committed records that left the log in a loss beyond the fault budget. It need not follow a leader.
     /// A fault that changes its segments can undo a truncation, and the replica cannot tell the records that return from such records.
     /// Only the log start ends this: an upload of other records at those offsets does not give them up.
-    pub(crate) fn is_stranded(&self, node: usize, place: Place) -> bool {
-        self.copies(place).get(&node).is_some_and(|replica| {
-            replica.high_watermark > replica.holds.max(self.log_start(place))
-                && (self.is_corrupt_on(node, place) && !self.is_strict()
-                    || self
-                        .lost_unsynced(place)
-                        .is_some_and(|from| from < replica.high_watermark))
-        })
+    pub(crate) fn is_stranded(&self, node: usize, partition_ref: PartitionRef) -> bool {
+        self.replicas(partition_ref)
+            .get(&node)
+            .is_some_and(|replica| {
+                replica.high_watermark > replica.holds.max(self.log_start(partition_ref))
+                    && (self.is_corrupt_on(node, partition_ref) && !self.is_strict()
+                        || self
+                            .lost_unsynced(partition_ref)
+                            .is_some_and(|from| from < replica.high_watermark))
+            })
     }
 
     /// Returns whether a partition must accept writes once the faults are over: it must have a leader, and min ISR replicas can
     /// follow.
     #[must_use]
-    pub fn can_go_on(&self, place: Place) -> bool {
-        let nodes = || self.copies(place).keys();
+    pub fn can_go_on(&self, partition_ref: PartitionRef) -> bool {
+        let nodes = || self.replicas(partition_ref).keys();
         let is_away =
-            |node: &&usize| self.is_left_behind(**node) || self.is_stranded(**node, place);
+            |node: &&usize| self.is_left_behind(**node) || self.is_stranded(**node, partition_ref);
         let away = nodes().filter(is_away).count();
         let is_complete = away == 0 && self.left_behind.is_empty();
-        self.must_have_leader(place)
-            && (is_complete || nodes().count() - away >= self.min_isr_now(place).1)
+        self.must_have_leader(partition_ref)
+            && (is_complete || nodes().count() - away >= self.min_isr_now(partition_ref).1)
     }
 
     /// Whether two logs continue differently after the committed records, so that neither need contain the other.
-    fn have_diverged(&self, place: Place) -> bool {
-        let live = || self.copies(place).values().filter(|replica| replica.runs);
+    fn have_diverged(&self, partition_ref: PartitionRef) -> bool {
+        let live = || {
+            self.replicas(partition_ref)
+                .values()
+                .filter(|replica| replica.runs)
+        };
         live().any(|one| {
             one.end > one.holds
                 && live().any(|other| other.end > one.holds && other.last_epoch > one.last_epoch)

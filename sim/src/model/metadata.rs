@@ -13,10 +13,10 @@ use seedlog_core::{
 };
 
 use super::{InSync, ReferenceModel, deletion::Retention};
-use crate::{batch::BatchHeader, disk::Disk, history::Place, time::SimTime};
+use crate::{batch::BatchHeader, disk::Disk, history::PartitionRef, time::SimTime};
 
 /// The directory of the metadata log.
-pub const METADATA_FOLDER: &str = "__cluster_metadata-0";
+pub const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 
 /// No batch of the metadata log is larger.
 const BATCH_BYTES_MAX: usize = 8 << 20;
@@ -25,7 +25,7 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 #[must_use]
 pub fn metadata_records(disk: &Disk, from: i64, until: i64) -> Vec<(i64, Record)> {
     let mut found = Vec::new();
-    for segment in disk.segments(METADATA_FOLDER) {
+    for segment in disk.segments(METADATA_DIRECTORY) {
         let batches = disk.batches(segment);
         let first = batches.partition_point(|stored| stored.last < from);
         let Some((content, _)) = disk.content(segment).filter(|_| first < batches.len()) else {
@@ -80,7 +80,7 @@ impl Metadata {
         }
         let records = metadata_records(disk, self.end, committed);
         // The node may still be writing records that other voters have fsynced.
-        let held = disk.segments(METADATA_FOLDER).into_iter().rev();
+        let held = disk.segments(METADATA_DIRECTORY).into_iter().rev();
         let last = held
             .filter_map(|segment| disk.batches(segment).last())
             .next();
@@ -159,30 +159,32 @@ impl ReferenceModel {
                     isr,
                     is_unclean,
                 }) => {
-                    let place = self.admit(&partition, topic_id);
-                    let Some(place) = place.filter(|place| !self.places.is_gone(*place)) else {
+                    let partition_ref = self.admit(&partition, topic_id);
+                    let Some(partition_ref) = partition_ref
+                        .filter(|partition_ref| !self.partition_table.is_gone(*partition_ref))
+                    else {
                         continue;
                     };
-                    self.see_retention(place, topic_id, end);
-                    self.see_replicas(at, place, is_unclean, end);
+                    self.see_retention(partition_ref, topic_id, end);
+                    self.see_replicas(at, partition_ref, is_unclean, end);
                     if is_unclean {
-                        self.elect_uncleanly(at, place, leader, epoch);
+                        self.elect_uncleanly(at, partition_ref, leader, epoch);
                     }
-                    self.see_in_sync(place, (partition_epoch, epoch), &isr);
+                    self.see_in_sync(partition_ref, (partition_epoch, epoch), &isr);
                 }
                 Some(CommittedChange::Configs(topic_id)) => {
-                    for place in self.places.all() {
-                        if self.places.topic_id(place) == Some(topic_id) {
-                            self.see_configs(place, topic_id, end);
-                            self.see_retention(place, topic_id, end);
+                    for partition_ref in self.partition_table.all() {
+                        if self.partition_table.topic_id(partition_ref) == Some(topic_id) {
+                            self.see_configs(partition_ref, topic_id, end);
+                            self.see_retention(partition_ref, topic_id, end);
                         }
                     }
                 }
                 Some(CommittedChange::BrokerConfigs) => {
-                    for place in self.places.all() {
-                        if let Some(topic_id) = self.places.topic_id(place) {
-                            self.see_configs(place, topic_id, end);
-                            self.see_retention(place, topic_id, end);
+                    for partition_ref in self.partition_table.all() {
+                        if let Some(topic_id) = self.partition_table.topic_id(partition_ref) {
+                            self.see_configs(partition_ref, topic_id, end);
+                            self.see_retention(partition_ref, topic_id, end);
                         }
                     }
                 }
@@ -192,19 +194,19 @@ impl ReferenceModel {
     }
 
     /// Returns a partition's committed leader, ISR and ELR.
-    pub(crate) fn committed_state(&self, place: Place) -> Option<&PartitionImage> {
+    pub(crate) fn committed_state(&self, partition_ref: PartitionRef) -> Option<&PartitionImage> {
         let topic = self
             .metadata
             .image
-            .topic_by_id(self.places.topic_id(place)?)?;
-        topic.partition(self.places.partition(place).partition)
+            .topic_by_id(self.partition_table.topic_id(partition_ref)?)?;
+        topic.partition(self.partition_table.partition(partition_ref).partition)
     }
 
     /// Whether the metadata puts a replica in a directory that is not online.
-    pub(crate) fn is_listed_offline(&self, node: usize, place: Place) -> bool {
+    pub(crate) fn is_listed_offline(&self, node: usize, partition_ref: PartitionRef) -> bool {
         let id = self.nodes[node];
         let directory = self
-            .committed_state(place)
+            .committed_state(partition_ref)
             .and_then(|state| state.directory(id));
         self.metadata
             .image
@@ -216,23 +218,23 @@ impl ReferenceModel {
     pub(crate) fn elect_uncleanly(
         &mut self,
         at: SimTime,
-        place: Place,
+        partition_ref: PartitionRef,
         leader: NodeId,
         epoch: Epoch,
     ) {
         let leader = self.node(leader);
-        self.partitions[place.0].elect_uncleanly(at, leader, epoch);
+        self.partitions[partition_ref.0].elect_uncleanly(at, leader, epoch);
     }
 
     /// Records an observed ISR with its partition epoch and leader epoch.
     pub(super) fn see_in_sync(
         &mut self,
-        place: Place,
+        partition_ref: PartitionRef,
         (partition_epoch, epoch): (i32, Epoch),
         isr: &[NodeId],
     ) {
         let members = self.nodes_of(isr);
-        let state = &mut self.partitions[place.0];
+        let state = &mut self.partitions[partition_ref.0];
         let newest = state
             .replicas
             .agreed_epoch()
@@ -254,15 +256,15 @@ impl ReferenceModel {
         }
     }
 
-    fn see_configs(&mut self, place: Place, topic_id: Uuid, end: i64) {
+    fn see_configs(&mut self, partition_ref: PartitionRef, topic_id: Uuid, end: i64) {
         let image = &self.metadata.image;
         if let Some(topic) = image.topic_by_id(topic_id) {
-            let configs = promises(image, topic.name().as_str(), &self.nodes);
-            self.partitions[place.0].configure(&configs, end);
+            let configs = guarantees(image, topic.name().as_str(), &self.nodes);
+            self.partitions[partition_ref.0].configure(&configs, end);
         }
     }
 
-    fn see_retention(&mut self, place: Place, topic_id: Uuid, end: i64) {
+    fn see_retention(&mut self, partition_ref: PartitionRef, topic_id: Uuid, end: i64) {
         let image = &self.metadata.image;
         let Some(topic) = image.topic_by_id(topic_id) else {
             return;
@@ -278,7 +280,7 @@ impl ReferenceModel {
             };
             let peers = (0..self.nodes.len()).map(by_defaults_of);
             let retention = peers.reduce(Retention::max_of).expect("there is a node");
-            self.partitions[place.0]
+            self.partitions[partition_ref.0]
                 .deletion
                 .configure(node, retention, end);
         }
@@ -287,7 +289,7 @@ impl ReferenceModel {
 
 /// Returns a topic's configs, with the min ISR and the flush policy that it inherits. That policy is `durable` only if it is so on
 /// every broker.
-pub(super) fn promises(image: &MetadataImage, topic: &str, nodes: &[NodeId]) -> OverrideMap {
+pub(super) fn guarantees(image: &MetadataImage, topic: &str, nodes: &[NodeId]) -> OverrideMap {
     const FLUSH: &str = "log.flush.interval.messages";
     let of_all = image.configs(&ConfigResource::all_brokers());
     let mut configs = of_all.clone();

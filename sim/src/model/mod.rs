@@ -14,7 +14,7 @@ use crate::{
     batch::{SeenRecord, ValueId},
     checker::{Phase, Seen},
     disk::{Disk, StoredBatch},
-    history::{Acked, Acks, Note, Outcome, Place, Places, Values, WriteId},
+    history::{Acked, Acks, Note, Outcome, PartitionRef, PartitionTable, Values, WriteId},
     node::Probe,
     time::SimTime,
 };
@@ -41,7 +41,7 @@ mod settings;
 pub(crate) mod uploads;
 mod voters;
 
-pub use crate::disk::oracle::{SafeEnds, marks_from, safe_ends};
+pub use crate::disk::oracle::{SafeEnds, batches_from, safe_ends};
 pub use allowed_loss::AllowedLoss;
 pub(crate) use deletion::RetentionConfigs;
 pub use guarantee::Guarantee;
@@ -49,25 +49,25 @@ pub use replicas::{Committed, InSync, ReplicaState};
 pub(crate) use voters::Voters;
 
 use metadata::Metadata;
-pub use metadata::{METADATA_FOLDER, metadata_records};
+pub use metadata::{METADATA_DIRECTORY, metadata_records};
 use partition::PartitionModel;
 pub use partition::{Ruling, UncleanElection};
 
 /// The batches on one disk, by partition and in offset order.
-pub type LogView = BTreeMap<Place, Vec<StoredBatch>>;
+pub type LogView = BTreeMap<PartitionRef, Vec<StoredBatch>>;
 
 /// Reads each partition's batches from a disk.
 #[must_use]
-pub fn view(places: &Places, disk: &Disk) -> LogView {
-    let logs = places.all().map(|place| {
-        let directory = places.folder(place);
-        let is_own = places.is_own(place, disk);
+pub fn view(partition_table: &PartitionTable, disk: &Disk) -> LogView {
+    let logs = partition_table.all().map(|partition_ref| {
+        let directory = partition_table.directory_name(partition_ref);
+        let is_own = partition_table.is_own(partition_ref, disk);
         let segments = is_own.then(|| disk.segments(&directory));
         let batches = segments
             .into_iter()
             .flatten()
             .flat_map(|id| disk.batches(id).to_vec());
-        (place, batches.collect())
+        (partition_ref, batches.collect())
     });
     logs.collect()
 }
@@ -76,7 +76,7 @@ pub fn view(places: &Places, disk: &Disk) -> LogView {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
     /// The target partition.
-    pub place: Place,
+    pub partition_ref: PartitionRef,
     /// The `acks` setting.
     pub acks: Acks,
     /// The record values.
@@ -102,13 +102,13 @@ pub struct Write {
 /// The reference model that all checkers share.
 #[derive(Debug)]
 pub struct ReferenceModel {
-    places: Places,
+    partition_table: PartitionTable,
     partitions: Vec<PartitionModel>,
     pub(crate) health: health::Health,
     writes: BTreeMap<WriteId, Write>,
     by_value: BTreeMap<ValueId, WriteId>,
     /// Writes to topics whose deletion was requested.
-    deleted_writes: BTreeMap<WriteId, (Place, Values)>,
+    deleted_writes: BTreeMap<WriteId, (PartitionRef, Values)>,
     phase: Phase,
     phase_since: SimTime,
     /// Nodes whose disks dropped fsynced writes or were replaced.
@@ -123,7 +123,7 @@ pub struct ReferenceModel {
     pub(crate) voters: Range<usize>,
     quorum: voters::VoterHistory,
     /// By running node, the partitions that lost records to a failed fsync, each with the lowest lost offset.
-    fsync_losses: BTreeMap<usize, Vec<(Place, i64)>>,
+    fsync_losses: BTreeMap<usize, Vec<(PartitionRef, i64)>>,
     /// The highest metadata offset that any node has reached.
     latest_metadata: i64,
     metadata: Metadata,
@@ -133,12 +133,12 @@ pub struct ReferenceModel {
 impl ReferenceModel {
     /// Creates a model of these partitions and their guarantees.
     #[must_use]
-    pub fn new(places: Places, guarantees: &[Guarantee]) -> Self {
+    pub fn new(partition_table: PartitionTable, guarantees: &[Guarantee]) -> Self {
         let partitions = guarantees.iter().copied().map(PartitionModel::new);
         Self {
             partitions: partitions.collect(),
             health: health::Health::new(1),
-            places,
+            partition_table,
             writes: BTreeMap::new(),
             by_value: BTreeMap::new(),
             deleted_writes: BTreeMap::new(),
@@ -186,8 +186,8 @@ impl ReferenceModel {
 
     /// Returns the partitions.
     #[must_use]
-    pub const fn places(&self) -> &Places {
-        &self.places
+    pub const fn partition_table(&self) -> &PartitionTable {
+        &self.partition_table
     }
 
     /// Returns the current phase and its start time.
@@ -198,26 +198,26 @@ impl ReferenceModel {
 
     /// Returns whether a partition's flush policy has always been `durable`.
     #[must_use]
-    pub fn is_durable(&self, place: Place) -> bool {
-        self.partitions[place.0].guarantee.durable
+    pub fn is_durable(&self, partition_ref: PartitionRef) -> bool {
+        self.partitions[partition_ref.0].guarantee.durable
     }
 
     /// Returns a partition's guarantee.
     #[must_use]
-    pub fn promise(&self, place: Place) -> Guarantee {
-        self.partitions[place.0].guarantee
+    pub fn guarantee(&self, partition_ref: PartitionRef) -> Guarantee {
+        self.partitions[partition_ref.0].guarantee
     }
 
     /// Returns the lowest and highest `min.insync.replicas` that may apply on a node at metadata offset `committed`.
     #[must_use]
-    pub fn min_isr(&self, place: Place, committed: i64) -> (usize, usize) {
-        self.partitions[place.0].settings.min_isr(committed)
+    pub fn min_isr(&self, partition_ref: PartitionRef, committed: i64) -> (usize, usize) {
+        self.partitions[partition_ref.0].settings.min_isr(committed)
     }
 
     /// Like [`Self::min_isr`], at the latest metadata offset.
     #[must_use]
-    pub fn min_isr_now(&self, place: Place) -> (usize, usize) {
-        self.min_isr(place, self.latest_metadata)
+    pub fn min_isr_now(&self, partition_ref: PartitionRef) -> (usize, usize) {
+        self.min_isr(partition_ref, self.latest_metadata)
     }
 
     /// Returns a produce.
@@ -241,27 +241,28 @@ impl ReferenceModel {
 
     /// Returns what the final read read of a partition.
     #[must_use]
-    pub fn drained(&self, place: Place) -> &BTreeMap<i64, SeenRecord> {
-        &self.partitions[place.0].read
+    pub fn drained(&self, partition_ref: PartitionRef) -> &BTreeMap<i64, SeenRecord> {
+        &self.partitions[partition_ref.0].read
     }
 
     /// Returns start and high watermark of a fully drained partition.
     #[must_use]
-    pub fn drained_bounds(&self, place: Place) -> Option<(i64, i64)> {
-        self.partitions[place.0].drained
+    pub fn drained_bounds(&self, partition_ref: PartitionRef) -> Option<(i64, i64)> {
+        self.partitions[partition_ref.0].drained
     }
 
     /// Returns whether any replica of a partition is corrupt.
     #[must_use]
-    pub fn is_damaged(&self, place: Place) -> bool {
-        !self.partitions[place.0].corrupted.is_empty()
+    pub fn is_corrupted(&self, partition_ref: PartitionRef) -> bool {
+        !self.partitions[partition_ref.0].corrupted.is_empty()
     }
 
     /// Returns whether so many brokers reported the partition as offline that the rest cannot commit anything.
     #[must_use]
-    pub fn is_offline(&self, place: Place) -> bool {
-        let (_, min_isr) = self.min_isr(place, self.latest_metadata);
-        self.partitions[place.0].offline.len() + min_isr > self.promise(place).copies
+    pub fn is_offline(&self, partition_ref: PartitionRef) -> bool {
+        let (_, min_isr) = self.min_isr(partition_ref, self.latest_metadata);
+        self.partitions[partition_ref.0].offline.len() + min_isr
+            > self.guarantee(partition_ref).replication_factor
     }
 
     /// Returns whether a node's disk lied or was replaced.
@@ -279,27 +280,29 @@ impl ReferenceModel {
 
     /// Returns the error that readers of the final read get, if they get one.
     #[must_use]
-    pub fn unreadable(&self, place: Place) -> Option<i16> {
-        self.partitions[place.0].unreadable
+    pub fn unreadable(&self, partition_ref: PartitionRef) -> Option<i16> {
+        self.partitions[partition_ref.0].unreadable
     }
 
     /// Returns the first offset that retention and DeleteRecords left.
     #[must_use]
-    pub fn start(&self, place: Place) -> i64 {
-        self.partitions[place.0].start
+    pub fn start(&self, partition_ref: PartitionRef) -> i64 {
+        self.partitions[partition_ref.0].start
     }
 
     /// Returns the lowest offset of any allowed loss since a time.
     #[must_use]
-    pub fn lost_since(&self, place: Place, since: SimTime) -> Option<i64> {
-        let lost = self.partitions[place.0].losses.since(since);
+    pub fn lost_since(&self, partition_ref: PartitionRef, since: SimTime) -> Option<i64> {
+        let lost = self.partitions[partition_ref.0].losses.since(since);
         lost.map(|loss| loss.from).min()
     }
 
     /// Returns the lowest offset that power losses ever took from the unsynced end.
     #[must_use]
-    pub fn lost_unsynced(&self, place: Place) -> Option<i64> {
-        let lost = self.partitions[place.0].losses.since(SimTime::START);
+    pub fn lost_unsynced(&self, partition_ref: PartitionRef) -> Option<i64> {
+        let lost = self.partitions[partition_ref.0]
+            .losses
+            .since(SimTime::START);
         let unsynced = lost.filter(|loss| !loss.is_unclean);
         unsynced.map(|loss| loss.from).min()
     }
@@ -307,14 +310,20 @@ impl ReferenceModel {
     /// If a log was corrupt at its last recovery, returns the checkpointed flushed offset, above which that could pass for a torn
     /// tail.
     #[must_use]
-    pub fn opened_past(&self, node: usize, place: Place) -> Option<i64> {
-        self.partitions[place.0].opened_past.get(&node).copied()
+    pub fn opened_past(&self, node: usize, partition_ref: PartitionRef) -> Option<i64> {
+        self.partitions[partition_ref.0]
+            .opened_past
+            .get(&node)
+            .copied()
     }
 
     /// Returns a partition's unclean elections, by leader epoch.
     #[must_use]
-    pub fn unclean_elections(&self, place: Place) -> &BTreeMap<Epoch, UncleanElection> {
-        &self.partitions[place.0].unclean
+    pub fn unclean_elections(
+        &self,
+        partition_ref: PartitionRef,
+    ) -> &BTreeMap<Epoch, UncleanElection> {
+        &self.partitions[partition_ref.0].unclean
     }
 
     /// `changes` is `probe` without the unchanged replicas.
@@ -334,29 +343,29 @@ impl ReferenceModel {
         *read = probe.committed_metadata.max(*read);
         self.forget_removed(at, node, probe);
         for assigned in &changes.assigned {
-            if let Some(place) = self.places.place(&assigned.partition) {
+            if let Some(partition_ref) = self.partition_table.partition_ref(&assigned.partition) {
                 let epochs = (assigned.partition_epoch, assigned.epoch);
-                self.see_in_sync(place, epochs, &assigned.isr);
+                self.see_in_sync(partition_ref, epochs, &assigned.isr);
             }
         }
         for partition in &changes.partitions {
-            let Some(place) = partition.place.filter(|_| !partition.offline) else {
+            let Some(partition_ref) = partition.partition_ref.filter(|_| !partition.offline) else {
                 continue;
             };
-            self.see_start(place, partition.start);
-            let state = &mut self.partitions[place.0];
+            self.see_start(partition_ref, partition.start);
+            let state = &mut self.partitions[partition_ref.0];
             state.replicas.lead(at, node, partition);
             state.see_progress(at, node, probe, partition);
-            if state.guarantee.copies > 1 && !self.unreliable.contains(&node) {
+            if state.guarantee.replication_factor > 1 && !self.unreliable.contains(&node) {
                 state.observe_log(node, &self.nodes, partition, disk);
             }
             state.shrink_gap(node);
             let epoch = partition.leader_epoch;
             if partition.leads
                 && state.replicas.newest() == Some(epoch)
-                && !self.is_overtaken(place, epoch)
+                && !self.is_overtaken(partition_ref, epoch)
             {
-                self.see_holders(place, partition, probe.committed_metadata);
+                self.see_holders(partition_ref, partition, probe.committed_metadata);
             }
         }
         self.latest_metadata = self.latest_metadata.max(probe.committed_metadata);
@@ -366,18 +375,19 @@ impl ReferenceModel {
         match note {
             Note::Invoked {
                 write,
-                place,
+                partition_ref,
                 acks,
                 values,
                 timestamp,
             } => {
                 self.by_value.insert(values.first, *write);
-                if self.places.is_gone(*place) {
-                    self.deleted_writes.insert(*write, (*place, *values));
+                if self.partition_table.is_gone(*partition_ref) {
+                    self.deleted_writes
+                        .insert(*write, (*partition_ref, *values));
                     return;
                 }
                 let invoked = Write {
-                    place: *place,
+                    partition_ref: *partition_ref,
                     acks: *acks,
                     values: *values,
                     timestamp: *timestamp,
@@ -396,21 +406,32 @@ impl ReferenceModel {
                     write.transmissions += 1;
                 }
             }
-            Note::Answered { write, outcome } => self.on_produce_response(*write, *outcome, sent),
+            Note::Responded { write, outcome } => self.on_produce_response(*write, *outcome, sent),
             Note::Settled { write, .. } => {
                 if let Some(write) = self.writes.get_mut(write) {
                     write.settled = true;
                 }
             }
-            Note::Polled { place, records, .. } if self.phase == Phase::Drain => {
-                let read = &mut self.partitions[place.0].read;
+            Note::Polled {
+                partition_ref,
+                records,
+                ..
+            } if self.phase == Phase::Drain => {
+                let read = &mut self.partitions[partition_ref.0].read;
                 read.extend(records.iter().map(|record| (record.offset, *record)));
             }
-            Note::Drained { place, start, end } => {
-                self.partitions[place.0].drained = Some((*start, *end));
+            Note::Drained {
+                partition_ref,
+                start,
+                end,
+            } => {
+                self.partitions[partition_ref.0].drained = Some((*start, *end));
             }
-            Note::Unreadable { place, code } => self.partitions[place.0].unreadable = Some(*code),
-            Note::DeletionAsked { topic_id } => self.retire(*topic_id),
+            Note::Unreadable {
+                partition_ref,
+                code,
+            } => self.partitions[partition_ref.0].unreadable = Some(*code),
+            Note::DeletionRequested { topic_id } => self.retire(*topic_id),
             Note::Ordered { .. } | Note::Obeyed { .. } | Note::Declined { .. } => {
                 self.see_admin_operation(note);
             }
@@ -435,7 +456,7 @@ impl ReferenceModel {
         };
         write.outcome = Some(outcome);
         if let Outcome::Ok(acked) = outcome {
-            let state = &self.partitions[write.place.0];
+            let state = &self.partitions[write.partition_ref.0];
             write.acked = Some((acked, sent_at));
             write.acked_in = by.and_then(|node| state.replicas.append_epoch(node, sent_at));
             write.on_disks = state.guarantees_fsync(by, (write.invoked, sent_at), write.acks);
@@ -447,8 +468,8 @@ impl ReferenceModel {
         match event {
             Event::VotersChanged { voters } => self.quorum.see_report(node, voters),
             Event::LogOpened { partition, end, .. } => {
-                if let Some(place) = self.places.place(partition) {
-                    self.partitions[place.0].on_log_opened(at, node, *end);
+                if let Some(partition_ref) = self.partition_table.partition_ref(partition) {
+                    self.partitions[partition_ref.0].on_log_opened(at, node, *end);
                 }
             }
             Event::IsrProposed {
@@ -456,8 +477,8 @@ impl ReferenceModel {
                 epoch,
                 isr,
             } => {
-                if let Some(place) = self.places.place(partition) {
-                    self.see_proposal(node, place, *epoch, isr);
+                if let Some(partition_ref) = self.partition_table.partition_ref(partition) {
+                    self.see_proposal(node, partition_ref, *epoch, isr);
                 }
             }
             Event::LogStartMoved {
@@ -465,8 +486,8 @@ impl ReferenceModel {
             } => {
                 // A round of retention outlasts its timer, and takes up a config that has changed since.
                 self.see_timer(node, at);
-                if let Some(place) = self.places.place(partition) {
-                    self.see_start(place, *start);
+                if let Some(partition_ref) = self.partition_table.partition_ref(partition) {
+                    self.see_start(partition_ref, *start);
                 }
             }
             _ => {}

@@ -174,7 +174,7 @@ impl PartitionModel {
         let (Some(node), Some(since)) = (node, since) else {
             return false;
         };
-        let began = if acks == Acks::All && self.guarantee.copies > 1 {
+        let began = if acks == Acks::All && self.guarantee.replication_factor > 1 {
             self.replicas.led_since(node, sent_at)
         } else {
             Some(invoked)
@@ -205,7 +205,7 @@ impl PartitionModel {
         if self.guarantee.durable && !by_disk {
             return;
         }
-        if self.guarantee.copies == 1 {
+        if self.guarantee.replication_factor == 1 {
             return self.losses.allow(Loss {
                 at,
                 from: range.0,
@@ -377,7 +377,7 @@ impl PartitionModel {
         if let Some(flushed_offset) = self.flushed_offset.remove(&node).flatten() {
             let from = flushed_offset.max(end);
             self.opened_past.insert(node, from);
-            if self.guarantee.copies == 1 {
+            if self.guarantee.replication_factor == 1 {
                 self.past_checkpoint.push((at, from));
             }
         }
@@ -387,18 +387,25 @@ impl PartitionModel {
 impl ReferenceModel {
     /// Applies a history entry that requests or rejects an unclean election.
     pub(super) fn see_admin_operation(&mut self, note: &Note) {
-        let (place, order, is_declined) = match note {
-            Note::Ordered { place, order } => (*place, order, false),
-            Note::Declined { place, order, .. } => (*place, order, true),
+        let (partition_ref, order, is_declined) = match note {
+            Note::Ordered {
+                partition_ref,
+                order,
+            } => (*partition_ref, order, false),
+            Note::Declined {
+                partition_ref,
+                order,
+                ..
+            } => (*partition_ref, order, true),
             _ => return,
         };
         if !matches!(order, Order::ElectUncleanly { .. }) {
             return;
         }
         // The request names its topic, so during a recreation it may reach either incarnation.
-        let named = partition_table::real(self.places.partition(place));
-        for other in self.places.all() {
-            if partition_table::real(self.places.partition(other)) == named {
+        let named = partition_table::real(self.partition_table.partition(partition_ref));
+        for other in self.partition_table.all() {
+            if partition_table::real(self.partition_table.partition(other)) == named {
                 self.partitions[other.0].order(is_declined);
             }
         }

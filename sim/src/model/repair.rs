@@ -8,7 +8,7 @@ use crate::{
         Disk,
         oracle::{intact_end, intact_prefix},
     },
-    history::Place,
+    history::PartitionRef,
     time::SimTime,
 };
 
@@ -20,10 +20,10 @@ impl ReferenceModel {
         else {
             return;
         };
-        let Some(place) = self.places.place(partition) else {
+        let Some(partition_ref) = self.partition_table.partition_ref(partition) else {
             return;
         };
-        let state = &mut self.partitions[place.0];
+        let state = &mut self.partitions[partition_ref.0];
         match event {
             Event::PartitionOffline { reason, .. } => {
                 if matches!(reason, OfflineReason::Fault(_)) {
@@ -48,46 +48,59 @@ impl ReferenceModel {
         }
     }
 
-    pub(crate) fn is_corrupt_on(&self, node: usize, place: Place) -> bool {
-        self.partitions[place.0].corrupted.contains(&node)
+    pub(crate) fn is_corrupt_on(&self, node: usize, partition_ref: PartitionRef) -> bool {
+        self.partitions[partition_ref.0].corrupted.contains(&node)
     }
 
     /// Whether no replica is intact, as when the only one is corrupt.
-    pub(crate) fn is_corrupt_everywhere(&self, place: Place) -> bool {
-        self.partitions[place.0].corrupted.len() >= self.promise(place).copies
+    pub(crate) fn is_corrupt_everywhere(&self, partition_ref: PartitionRef) -> bool {
+        self.partitions[partition_ref.0].corrupted.len()
+            >= self.guarantee(partition_ref).replication_factor
     }
 
     /// A fault changed a replica's segments. It has lost everything from its first hole on, or from a stale batch that a restore
     /// brought back.
-    pub(super) fn see_corruption(&mut self, at: SimTime, node: usize, place: Place, disk: &Disk) {
-        let directory = self.places.folder(place);
-        let log = intact_prefix(disk, &directory, self.local_start(place));
+    pub(super) fn see_corruption(
+        &mut self,
+        at: SimTime,
+        node: usize,
+        partition_ref: PartitionRef,
+        disk: &Disk,
+    ) {
+        let directory = self.partition_table.directory_name(partition_ref);
+        let log = intact_prefix(disk, &directory, self.local_start(partition_ref));
         let stale = log.iter().find(|batch| {
-            let committed = self.committed_at(place, batch.base);
+            let committed = self.committed_at(partition_ref, batch.base);
             committed.is_some_and(|committed| !committed.is(batch))
         });
         let from = stale.map_or_else(
-            || intact_end(disk, &directory, self.local_start(place), false),
+            || intact_end(disk, &directory, self.local_start(partition_ref), false),
             |batch| batch.base,
         );
-        let state = &mut self.partitions[place.0];
+        let state = &mut self.partitions[partition_ref.0];
         state.corrupted.insert(node);
         state.unseen.insert(node);
         state.reopened.remove(&node);
-        if state.guarantee.copies > 1 {
+        if state.guarantee.replication_factor > 1 {
             state.lose(at, node, (from, state.end().max(from + 1)), true);
         }
-        state.read_flushed_offset(node, self.places.partition(place), disk);
+        state.read_flushed_offset(node, self.partition_table.partition(partition_ref), disk);
     }
 
     /// Checks a corrupt replica at its first append after it reopened, which is at `base`; returns whether that ends its
     /// exemption.
-    pub(crate) fn see_repair(&mut self, node: usize, place: Place, base: i64, disk: &Disk) -> bool {
-        if !self.partitions[place.0].reopened.remove(&node) {
+    pub(crate) fn see_repair(
+        &mut self,
+        node: usize,
+        partition_ref: PartitionRef,
+        base: i64,
+        disk: &Disk,
+    ) -> bool {
+        if !self.partitions[partition_ref.0].reopened.remove(&node) {
             return false;
         }
-        let directory = self.places.folder(place);
-        let end = intact_end(disk, &directory, self.local_start(place), false);
+        let directory = self.partition_table.directory_name(partition_ref);
+        let end = intact_end(disk, &directory, self.local_start(partition_ref), false);
         let is_intact = |id: &_| {
             let last = disk.batches(*id).last();
             last.is_none_or(|batch| batch.last < end)
@@ -95,8 +108,8 @@ impl ReferenceModel {
                     == disk.content(*id).map_or(0, |(bytes, _)| bytes.len())
         };
 
-        let state = &mut self.partitions[place.0];
-        let is_only = state.guarantee.copies == 1;
+        let state = &mut self.partitions[partition_ref.0];
+        let is_only = state.guarantee.replication_factor == 1;
         // An empty active segment shows a missing predecessor only by the offset of its first batch.
         if base > end
             || !disk.segments(&directory).iter().all(is_intact)

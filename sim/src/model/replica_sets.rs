@@ -11,15 +11,15 @@ use seedlog_core::{
 };
 
 use super::ReferenceModel;
-use crate::{checker::Violation, history::Place, node::Probe, time::SimTime};
+use crate::{checker::Violation, history::PartitionRef, node::Probe, time::SimTime};
 
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaSets {
-    committed: BTreeMap<Place, PartitionImage>,
+    committed: BTreeMap<PartitionRef, PartitionImage>,
     /// The partition epoch in which a reassignment last added a replica.
-    added: BTreeMap<(usize, Place), i32>,
+    added: BTreeMap<(usize, PartitionRef), i32>,
     /// Removed replicas. If one was added again, its broker has not seen that and may still delete the log.
-    removed: BTreeSet<(usize, Place)>,
+    removed: BTreeSet<(usize, PartitionRef)>,
     /// A broker joined, and no operator has changed a topic or an assignment since.
     has_grown: bool,
     pub(crate) has_manual: bool,
@@ -68,20 +68,25 @@ impl ReplicaSets {
         self.has_grown && !self.has_manual
     }
 
-    pub(crate) fn is_removed(&self, node: usize, place: Place) -> bool {
-        self.removed.contains(&(node, place))
+    pub(crate) fn is_removed(&self, node: usize, partition_ref: PartitionRef) -> bool {
+        self.removed.contains(&(node, partition_ref))
     }
 
-    pub(crate) fn removed_from(&self, node: usize) -> impl Iterator<Item = Place> {
+    pub(crate) fn removed_from(&self, node: usize) -> impl Iterator<Item = PartitionRef> {
         self.removed
-            .range((node, Place(0))..(node + 1, Place(0)))
-            .map(|(_, place)| *place)
+            .range((node, PartitionRef(0))..(node + 1, PartitionRef(0)))
+            .map(|(_, partition_ref)| *partition_ref)
     }
 
     /// Whether the replica that a node had in a partition epoch may have been replaced by an empty one.
-    pub(crate) fn was_added_since(&self, node: usize, place: Place, partition_epoch: i32) -> bool {
+    pub(crate) fn was_added_since(
+        &self,
+        node: usize,
+        partition_ref: PartitionRef,
+        partition_epoch: i32,
+    ) -> bool {
         self.added
-            .get(&(node, place))
+            .get(&(node, partition_ref))
             .is_some_and(|added| *added > partition_epoch)
     }
 }
@@ -95,35 +100,48 @@ impl ReferenceModel {
     pub(super) fn see_replicas(
         &mut self,
         at: SimTime,
-        place: Place,
+        partition_ref: PartitionRef,
         is_unclean: bool,
         end: i64,
     ) -> Option<()> {
         let image = &self.metadata.image;
-        let topic = image.topic_by_id(self.places.topic_id(place)?)?;
+        let topic = image.topic_by_id(self.partition_table.topic_id(partition_ref)?)?;
         let now = topic
-            .partition(self.places.partition(place).partition)?
+            .partition(self.partition_table.partition(partition_ref).partition)?
             .clone();
-        let Some(before) = self.replica_sets.committed.insert(place, now.clone()) else {
+        let Some(before) = self
+            .replica_sets
+            .committed
+            .insert(partition_ref, now.clone())
+        else {
             let holders = self.nodes_of(&[&now.isr[..], &now.last_known_elr].concat());
-            self.partitions[place.0].holders.create(holders);
+            self.partitions[partition_ref.0].holders.create(holders);
             return None;
         };
         let (replicas, leader) = (self.nodes_of(&now.replicas), self.node(now.leader));
-        let state = &mut self.partitions[place.0];
+        let state = &mut self.partitions[partition_ref.0];
         state.see_assignment(at, &replicas, leader);
         let factor = now.replicas.len() - now.adding_replicas.len();
         if factor != before.replicas.len() - before.adding_replicas.len() {
-            (state.guarantee.copies, state.settings.copies) = (factor, factor);
-            let configs = super::metadata::promises(image, topic.name().as_str(), &self.nodes);
+            (
+                state.guarantee.replication_factor,
+                state.settings.replication_factor,
+            ) = (factor, factor);
+            let configs = super::metadata::guarantees(image, topic.name().as_str(), &self.nodes);
             state.configure(&configs, end);
         }
-        if let Some(guarantee) = self.broken_by(place, &before, &now).filter(|_| !is_unclean) {
-            let ends = self.copies(place).iter();
+        if let Some(guarantee) = self
+            .broken_by(partition_ref, &before, &now)
+            .filter(|_| !is_unclean)
+        {
+            let ends = self.replicas(partition_ref).iter();
             let ends: Vec<_> = ends
                 .map(|(node, replica)| (node + 1, replica.end))
                 .collect();
-            let (name, committed) = (self.places.partition(place), self.committed_end(place));
+            let (name, committed) = (
+                self.partition_table.partition(partition_ref),
+                self.committed_end(partition_ref),
+            );
             let seen = format!(
                 "{name} is committed up to {committed}, (broker, log end) is {ends:?}, and it changes from {before:?} to {now:?}"
             );
@@ -138,11 +156,12 @@ impl ReferenceModel {
             let node = self.node(*id)?;
             let sets = &mut self.replica_sets;
             if !before.replicas.contains(id) {
-                sets.added.insert((node, place), now.partition_epoch);
+                sets.added
+                    .insert((node, partition_ref), now.partition_epoch);
             } else if !now.replicas.contains(id) {
-                sets.removed.insert((node, place));
-            } else if is_unclean && *id == now.leader && sets.is_removed(node, place) {
-                self.partitions[place.0].replicas.truncate(node, 0);
+                sets.removed.insert((node, partition_ref));
+            } else if is_unclean && *id == now.leader && sets.is_removed(node, partition_ref) {
+                self.partitions[partition_ref.0].replicas.truncate(node, 0);
             }
         }
         Some(())
@@ -150,21 +169,24 @@ impl ReferenceModel {
 
     /// Forgets a node's removed replicas once it has dropped or replaced them. Until then they are checked like any other.
     pub(super) fn forget_removed(&mut self, at: SimTime, node: usize, probe: &Probe) {
-        let places: Vec<Place> = self.replica_sets.removed_from(node).collect();
-        for place in places {
+        let partition_refs: Vec<PartitionRef> = self.replica_sets.removed_from(node).collect();
+        for partition_ref in partition_refs {
             let sets = &mut self.replica_sets;
             if let Some(shown) = probe
                 .assigned
                 .iter()
-                .find(|it| it.partition == *self.places.partition(place))
+                .find(|it| it.partition == *self.partition_table.partition(partition_ref))
             {
-                let is_assigned = sets.committed[&place].replicas.contains(&self.nodes[node]);
-                if !is_assigned || sets.was_added_since(node, place, shown.partition_epoch) {
+                let is_assigned = sets.committed[&partition_ref]
+                    .replicas
+                    .contains(&self.nodes[node]);
+                if !is_assigned || sets.was_added_since(node, partition_ref, shown.partition_epoch)
+                {
                     continue;
                 }
-                sets.removed.remove(&(node, place));
+                sets.removed.remove(&(node, partition_ref));
             }
-            let state = &mut self.partitions[place.0];
+            let state = &mut self.partitions[partition_ref.0];
             state.replicas.remove(at, node);
             state.offline.remove(&node);
             state.losses.regain(node, i64::MAX);
@@ -173,19 +195,20 @@ impl ReferenceModel {
 
     fn broken_by(
         &self,
-        place: Place,
+        partition_ref: PartitionRef,
         before: &PartitionImage,
         now: &PartitionImage,
     ) -> Option<&'static str> {
         let is_complete = |node: usize| {
             let end = self
-                .log_end(node, place)
-                .filter(|_| !self.replica_sets.is_removed(node, place));
+                .log_end(node, partition_ref)
+                .filter(|_| !self.replica_sets.is_removed(node, partition_ref));
             // The controller cannot know of a loss before the broker registers again.
-            end.unwrap_or(0).max(self.local_start(place)) >= self.committed_end(place)
-                || self.has_gap(node, place)
+            end.unwrap_or(0).max(self.local_start(partition_ref))
+                >= self.committed_end(partition_ref)
+                || self.has_gap(node, partition_ref)
                 || self.is_beyond(node)
-                || self.is_corrupt_on(node, place)
+                || self.is_corrupt_on(node, partition_ref)
         };
         let mut admitted = before
             .adding_replicas
@@ -209,7 +232,7 @@ impl ReferenceModel {
             .iter()
             .chain(&before.elr)
             .any(|id| !now.replicas.contains(id));
-        (shrinks && now.isr.len() < self.partitions[place.0].settings.newest_min_isr())
+        (shrinks && now.isr.len() < self.partitions[partition_ref.0].settings.newest_min_isr())
             .then_some("a reassignment never takes the ISR below the min ISR")
     }
 }

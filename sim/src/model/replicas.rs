@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use seedlog_core::ids::{Epoch, NodeId};
 
-use super::{batches::Batches, marks_from};
+use super::{batches::Batches, batches_from};
 use crate::{
     disk::{
         Disk, StoredBatch,
@@ -154,7 +154,7 @@ impl ReplicaStates {
         let has_moved = replica.looked != (probe.written, probe.flushed);
         replica.see(probe);
         if is_truncated || has_moved {
-            let dir = partition_table::folder(&probe.partition);
+            let dir = partition_table::directory_name(&probe.partition);
             let replica_end = if is_truncated {
                 probe.end
             } else {
@@ -186,7 +186,11 @@ impl ReplicaStates {
             return;
         }
         let from = replica.holds.max(probe.start);
-        let batches = marks_from(disk, &partition_table::folder(&probe.partition), from);
+        let batches = batches_from(
+            disk,
+            &partition_table::directory_name(&probe.partition),
+            from,
+        );
         let mut batches = batches.iter();
         let first = self.committed.partition_point(|batch| batch.last < from);
         replica.holds = from.min(until);
@@ -200,7 +204,11 @@ impl ReplicaStates {
 
     fn commit(&mut self, leader: &PartitionProbe, disk: &Disk) {
         let end = self.end();
-        let batches = marks_from(disk, &partition_table::folder(&leader.partition), end);
+        let batches = batches_from(
+            disk,
+            &partition_table::directory_name(&leader.partition),
+            end,
+        );
         let fresh = batches
             .iter()
             .filter(|batch| batch.base >= end && batch.last < leader.high_watermark);

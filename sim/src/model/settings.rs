@@ -15,7 +15,7 @@ use crate::time::SimTime;
 
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
-    pub(super) copies: usize,
+    pub(super) replication_factor: usize,
     min_isr: Setting<usize>,
     /// Whether replicas fsync before they acknowledge.
     durable: Setting<bool>,
@@ -27,7 +27,7 @@ pub(super) struct Settings {
 impl Settings {
     pub(super) fn new(guarantee: Guarantee) -> Self {
         Self {
-            copies: guarantee.copies,
+            replication_factor: guarantee.replication_factor,
             min_isr: Setting::new(guarantee.min_isr),
             durable: Setting::new(guarantee.durable),
             unclean: Setting::new(guarantee.unclean),
@@ -40,7 +40,9 @@ impl Settings {
         let value = |name| configs.get(name).map(String::as_str);
         let min_isr = value("min.insync.replicas").and_then(|value| value.parse().ok());
         // Min ISR is capped at the replication factor.
-        let min_isr = min_isr.map_or(at_first.min_isr, |value: usize| value.clamp(1, self.copies));
+        let min_isr = min_isr.map_or(at_first.min_isr, |value: usize| {
+            value.clamp(1, self.replication_factor)
+        });
         self.min_isr.change(min_isr, end);
         let durable = value("flush.messages").map_or(at_first.durable, |value| value == "1");
         self.durable.change(durable, end);
@@ -55,7 +57,7 @@ impl Settings {
             self.min_isr.possible(committed).min(),
             self.min_isr.possible(committed).max(),
         );
-        (least.unwrap_or(1), most.unwrap_or(self.copies))
+        (least.unwrap_or(1), most.unwrap_or(self.replication_factor))
     }
 
     pub(super) fn newest_min_isr(&self) -> usize {

@@ -8,7 +8,7 @@ use seedlog_core::{
 };
 
 use super::ReferenceModel;
-use crate::{batch::BatchHeader, history::Place};
+use crate::{batch::BatchHeader, history::PartitionRef};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Uploads {
@@ -27,8 +27,8 @@ pub(crate) struct Uploads {
 }
 
 impl Uploads {
-    pub(crate) fn of(model: &ReferenceModel, place: Place) -> &Self {
-        &model.partitions[place.0].deletion.uploads
+    pub(crate) fn of(model: &ReferenceModel, partition_ref: PartitionRef) -> &Self {
+        &model.partitions[partition_ref.0].deletion.uploads
     }
 
     /// Returns the first offset at or above `from` that lacks a chunk or an index.
@@ -62,49 +62,53 @@ impl Uploads {
 
 impl ReferenceModel {
     /// Returns the start of both tiers. Retention may allow more than it has deleted from the store.
-    pub(super) fn log_start(&self, place: Place) -> i64 {
-        let uploads = Uploads::of(self, place);
+    pub(super) fn log_start(&self, partition_ref: PartitionRef) -> i64 {
+        let uploads = Uploads::of(self, partition_ref);
         match uploads.segments.is_empty() {
-            true => self.start(place),
-            false => self.start(place).min(uploads.committed_start),
+            true => self.start(partition_ref),
+            false => self.start(partition_ref).min(uploads.committed_start),
         }
     }
 
     /// Returns the offset below which replicas have rightly dropped their records.
-    pub(crate) fn local_start(&self, place: Place) -> i64 {
-        self.start(place).max(Uploads::of(self, place).local_start)
+    pub(crate) fn local_start(&self, partition_ref: PartitionRef) -> i64 {
+        self.start(partition_ref)
+            .max(Uploads::of(self, partition_ref).local_start)
     }
 
     /// Returns the offset below which a replica may drop its records.
-    pub(crate) fn local_deletable(&self, place: Place) -> i64 {
-        self.deletable(place).max(Uploads::of(self, place).end)
+    pub(crate) fn local_deletable(&self, partition_ref: PartitionRef) -> i64 {
+        self.deletable(partition_ref)
+            .max(Uploads::of(self, partition_ref).end)
     }
 
-    pub(crate) fn place_of_object(&self, key: &str) -> Option<Place> {
+    pub(crate) fn partition_of_object(&self, key: &str) -> Option<PartitionRef> {
         let TopicIdPartition {
             topic_id,
             partition: index,
         } = partition_of(key)?;
-        self.places.by_id(topic_id, index)
+        self.partition_table.by_id(topic_id, index)
     }
 
     /// An object was stored or deleted. Returns its partition if it has one.
-    pub(crate) fn see_object(&mut self, key: &str, content: Option<&[u8]>) -> Option<Place> {
-        let place = self.place_of_object(key)?;
-        let deletion = &mut self.partitions[place.0].deletion;
+    pub(crate) fn see_object(&mut self, key: &str, content: Option<&[u8]>) -> Option<PartitionRef> {
+        let partition_ref = self.partition_of_object(key)?;
+        let deletion = &mut self.partitions[partition_ref.0].deletion;
         let uploads = &mut deletion.uploads;
         match content.and_then(|it| offsets_of(key, it)) {
             Some(offsets) => uploads.objects.insert(key.to_owned(), offsets),
             None => uploads.objects.remove(key),
         };
         uploads.end = uploads.first_missing(uploads.end.max(deletion.bound));
-        Some(place)
+        Some(partition_ref)
     }
 
     /// A write that a broker takes for stored went elsewhere.
     pub(crate) fn see_misdirected(&mut self, key: &str, content: &[u8]) {
-        if let Some((place, offsets)) = self.place_of_object(key).zip(offsets_of(key, content)) {
-            let uploads = &mut self.partitions[place.0].deletion.uploads;
+        if let Some((partition_ref, offsets)) =
+            self.partition_of_object(key).zip(offsets_of(key, content))
+        {
+            let uploads = &mut self.partitions[partition_ref.0].deletion.uploads;
             uploads.lost.insert(key.to_owned(), offsets);
         }
     }
@@ -112,28 +116,35 @@ impl ReferenceModel {
     /// A fault removed an object, so replicas must keep its records.
     pub(crate) fn see_object_loss(&mut self, key: &str, content: &[u8]) {
         self.see_misdirected(key, content);
-        if let Some((place, offsets)) = self.place_of_object(key).zip(offsets_of(key, content)) {
-            let uploads = &mut self.partitions[place.0].deletion.uploads;
+        if let Some((partition_ref, offsets)) =
+            self.partition_of_object(key).zip(offsets_of(key, content))
+        {
+            let uploads = &mut self.partitions[partition_ref.0].deletion.uploads;
             uploads.end = uploads.end.min(offsets.start);
             self.see_object(key, None);
         }
     }
 
     /// Returns the first record of a committed remote log that a fault took from the store, and that is not back.
-    pub(crate) fn first_lost_remote_offset(&self) -> Option<(Place, i64)> {
-        self.places.all().find_map(|place| {
-            let uploads = Some(Uploads::of(self, place)).filter(|it| !it.lost.is_empty())?;
-            let missing = uploads.first_missing(uploads.committed_start.max(self.start(place)));
-            (missing < uploads.committed_end() && !self.places.is_gone(place))
-                .then_some((place, missing))
+    pub(crate) fn first_lost_remote_offset(&self) -> Option<(PartitionRef, i64)> {
+        self.partition_table.all().find_map(|partition_ref| {
+            let uploads =
+                Some(Uploads::of(self, partition_ref)).filter(|it| !it.lost.is_empty())?;
+            let missing =
+                uploads.first_missing(uploads.committed_start.max(self.start(partition_ref)));
+            (missing < uploads.committed_end() && !self.partition_table.is_gone(partition_ref))
+                .then_some((partition_ref, missing))
         })
     }
 
     pub(super) fn see_remote_commit(&mut self, record: &RemoteLogV1) {
-        let Some(place) = self.places.by_id(record.topic_id, record.partition_id) else {
+        let Some(partition_ref) = self
+            .partition_table
+            .by_id(record.topic_id, record.partition_id)
+        else {
             return;
         };
-        let state = &mut self.partitions[place.0];
+        let state = &mut self.partitions[partition_ref.0];
         state.start = state.start.max(record.start.min(state.deletion.bound));
         let uploads = &mut state.deletion.uploads;
         uploads.committed_start = uploads.committed_start.max(record.start);
@@ -158,12 +169,16 @@ impl ReferenceModel {
             .and_then(|it| it.parse().ok())
             .expect("a key ends with an offset");
         self.committed_image().topic_by_id(topic_id).is_none()
-            || self.places.by_id(topic_id, index).is_some_and(|place| {
-                let uploads = Uploads::of(self, place);
-                let owner = uploads.segments.range(..=offset).next_back();
-                offset < uploads.committed_end()
-                    && owner.is_none_or(|(_, it)| attempt_of(key) != Some(shared_part(it.attempt)))
-            })
+            || self
+                .partition_table
+                .by_id(topic_id, index)
+                .is_some_and(|partition_ref| {
+                    let uploads = Uploads::of(self, partition_ref);
+                    let owner = uploads.segments.range(..=offset).next_back();
+                    offset < uploads.committed_end()
+                        && owner
+                            .is_none_or(|(_, it)| attempt_of(key) != Some(shared_part(it.attempt)))
+                })
     }
 
     /// Moves the first partition's local start, as after an upload.

@@ -7,7 +7,7 @@ use seedlog_core::{
     ids::{Epoch, NodeId, Uuid},
 };
 
-use super::{METADATA_FOLDER, ReferenceModel, safe_ends};
+use super::{METADATA_DIRECTORY, ReferenceModel, safe_ends};
 use crate::{batch::BatchHeader, checker::NodeChange, disk::Disk, node::Probe};
 
 /// Node ids with their directory ids.
@@ -56,7 +56,7 @@ impl VoterHistory {
             return;
         }
         self.committed_end = until;
-        for segment in disk.segments(METADATA_FOLDER) {
+        for segment in disk.segments(METADATA_DIRECTORY) {
             let batches = disk.batches(segment);
             let batches = &batches[batches.partition_point(|batch| batch.last < from)..];
             for batch in batches.iter().take_while(|batch| batch.last < until) {
@@ -85,7 +85,7 @@ impl VoterHistory {
             self.wiped
                 .extend(old.directory.map(|directory| (directory, old)));
         } else if change.ends_process() {
-            replica.durable_end = safe_ends(disk, METADATA_FOLDER).durable;
+            replica.durable_end = safe_ends(disk, METADATA_DIRECTORY).durable;
         }
     }
 }

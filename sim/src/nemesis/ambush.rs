@@ -6,8 +6,8 @@
 
 use super::{cluster::survival, crash};
 use crate::{
-    network::{Cut, Ends, Jam},
-    plan::{Aim, Decisive, Fault, LinkFault, Plan, PlannedFault, Trigger},
+    network::{Ends, Jam, NetworkPath},
+    plan::{Aim, Decisive, Fault, LinkFault, Plan, PlannedFault, Trigger, node_id},
     random::Stream,
     scenario::CONTROL_PLANE,
 };
@@ -22,7 +22,7 @@ const MOMENTS: &[(Decisive, u64)] = &[
     (Decisive::PartitionChanged, 40),
     (Decisive::LogDiverged, 3),
     (Decisive::HighWatermark, 600),
-    (Decisive::Answered, 1_000),
+    (Decisive::Responded, 1_000),
 ];
 
 pub(super) fn add(node: usize, nodes: usize, stream: &mut Stream, plan: &mut Plan) {
@@ -30,7 +30,7 @@ pub(super) fn add(node: usize, nodes: usize, stream: &mut Stream, plan: &mut Pla
     let nth = stream.magnitude(1..=often);
     let mut push = |after_ms, what| {
         let when = Trigger::Event {
-            node,
+            node: node_id(node),
             event,
             nth,
             after_ms,
@@ -54,17 +54,17 @@ pub(super) fn add(node: usize, nodes: usize, stream: &mut Stream, plan: &mut Pla
 
 /// Blocks or delays a node's traffic, or ends its process.
 fn silence_or_end(node: usize, stream: &mut Stream) -> Vec<Fault> {
-    let own = Ends::Node(node);
+    let own = Ends::Node(node_id(node));
     let for_ms = stream.magnitude(200..=15_000);
-    let between = |from, to, listener| Cut { from, to, listener };
+    let between = |from, to, listener| NetworkPath { from, to, listener };
     match stream.below(8) {
         0..=2 => {
             let ways = [(own, Ends::Nodes), (Ends::Nodes, own)];
-            let cut = |(from, to)| Fault::Cut {
-                cut: between(from, to, None),
+            let blocked = |(from, to)| Fault::NetworkPartition {
+                blocked: between(from, to, None),
                 for_ms,
             };
-            ways.map(cut).to_vec()
+            ways.map(blocked).to_vec()
         }
         3 => vec![stall(node, stream)],
         4 | 5 => {
@@ -86,7 +86,7 @@ fn silence_or_end(node: usize, stream: &mut Stream) -> Vec<Fault> {
 }
 
 /// Throttles and delays traffic without breaking connections.
-pub(super) fn jam(path: Cut, stream: &mut Stream) -> Fault {
+pub(super) fn jam(path: NetworkPath, stream: &mut Stream) -> Fault {
     let for_ms = stream.magnitude(300..=20_000);
     let jam = Jam {
         by_ms: stream.magnitude(1..=800),
@@ -99,7 +99,10 @@ pub(super) fn jam(path: Cut, stream: &mut Stream) -> Fault {
 pub(super) fn stall(node: usize, stream: &mut Stream) -> Fault {
     let for_ms = stream.magnitude(100..=20_000);
     let fault = LinkFault::Stall { for_ms };
-    Fault::Link { node, fault }
+    Fault::Link {
+        node: node_id(node),
+        fault,
+    }
 }
 
 /// Kills or stops a node, chosen by role or by index.
@@ -108,7 +111,7 @@ fn strike(node: usize, nodes: usize, stream: &mut Stream) -> Fault {
         0 => None,
         1 => Some(Aim::Controller),
         _ => Some(Aim::Leader {
-            place: stream.index(4),
+            partition_ref: stream.index(4),
         }),
     };
     let whom = if stream.one_in(2) {
@@ -120,7 +123,7 @@ fn strike(node: usize, nodes: usize, stream: &mut Stream) -> Fault {
         0 | 1 => crash(whom, stream),
         2 | 3 => Fault::power_loss(whom, stream.magnitude(1..=4_000), survival(stream)),
         _ => Fault::Pause {
-            node: whom,
+            node: node_id(whom),
             for_ms: stream.magnitude(500..=15_000),
         },
     };

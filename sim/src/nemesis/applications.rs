@@ -2,14 +2,15 @@
 
 use super::cluster::aimed;
 use crate::{
-    disk::Damage,
+    disk::Corruption,
     group::{Group, MemberFault, OFFSETS_RETENTION, Protocol, SWARM_GROUP},
     history::Acks,
     model::clocks::TOLERANCE,
-    plan::{Aim, ClockFault, Fault, Glob},
+    plan::{Aim, ClockFault, Fault, Glob, node_id},
     random::{Stream, Streams},
     scenario::{FlushPolicy, Producers, Scenario},
 };
+use seedlog_core::ids::NodeId;
 
 /// Adds idempotent producers and consumer groups to two in three swarm scenarios that recreate no topic.
 ///
@@ -42,7 +43,7 @@ pub fn with_applications(mut scenario: Scenario, seed: u64) -> Scenario {
         scenario = scenario.group(Group::new("manual").members(1, Protocol::Manual));
     }
     if stream.one_in(4) {
-        scenario = scenario.offsets_rule(FlushPolicy::Replicated);
+        scenario = scenario.offsets_flush_policy(FlushPolicy::Replicated);
     }
     let (lasting_ms, coordinator) = (scenario.safety_ms, scenario.coordinator(SWARM_GROUP));
     for _ in 0..stream.within(6..=16) {
@@ -129,7 +130,7 @@ fn with_expiry(mut scenario: Scenario, coordinator: Aim, stream: &mut Stream) ->
     for _ in 0..3 {
         let at = stream.within(1..=scenario.safety_ms);
         let jump = Fault::Clock {
-            node: 0,
+            node: NodeId(1),
             fault: ClockFault::Jump { by_ms: 90_000 },
         };
         scenario = scenario
@@ -151,9 +152,14 @@ fn with_expiry(mut scenario: Scenario, coordinator: Aim, stream: &mut Stream) ->
 
 /// Producer state must be rebuilt from the log.
 fn corrupt_snapshot(nodes: usize, stream: &mut Stream) -> Fault {
-    Fault::Damage {
-        node: stream.index(nodes),
-        damage: *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove]),
+    Fault::CorruptOffline {
+        node: node_id(stream.index(nodes)),
+        corruption: *stream.pick(&[
+            Corruption::FlipBit,
+            Corruption::Truncate,
+            Corruption::Zero,
+            Corruption::Remove,
+        ]),
         file: Glob::new("*.snapshot"),
         down_ms: stream.magnitude(1..=500),
         clean: stream.one_in(2),

@@ -6,6 +6,7 @@ use crate::{
     random::{Stream, Streams},
     scenario::Scenario,
 };
+use seedlog_core::ids::NodeId;
 
 /// Adds audits and short timers to half of the swarm scenarios, and reassignments to half of the rest.
 ///
@@ -55,14 +56,26 @@ pub fn with_audits(mut scenario: Scenario, seed: u64) -> Scenario {
     let mut targets = scenario.targets();
     targets.retain(|target| is_plain(&target.topic));
     for audit in audits {
-        let (at, place) = (
+        let (at, partition_ref) = (
             stream.within(1..=scenario.safety_ms),
-            stream.pick(&targets).place.0,
+            stream.pick(&targets).partition_ref.0,
         );
-        scenario = scenario.fault_at(at, Fault::Audit { audit, place });
+        scenario = scenario.fault_at(
+            at,
+            Fault::Audit {
+                audit,
+                partition_ref,
+            },
+        );
         if audit == Audit::Topics {
             let audit = Audit::Defaults;
-            scenario = scenario.fault_at(at / 2, Fault::Audit { audit, place });
+            scenario = scenario.fault_at(
+                at / 2,
+                Fault::Audit {
+                    audit,
+                    partition_ref,
+                },
+            );
         }
     }
     scenario = super::flush_intervals::with_flush_intervals(scenario, seed);
@@ -124,9 +137,12 @@ fn with_outage(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     }
     let (at, fault) = (
         Aim::Leader {
-            place: stream.index(4),
+            partition_ref: stream.index(4),
         },
-        Box::new(Fault::Crash { node: 0, down_ms }),
+        Box::new(Fault::Crash {
+            node: NodeId(1),
+            down_ms,
+        }),
     );
     scenario.fault_at(500, Fault::Aimed { at, fault })
 }
@@ -138,7 +154,7 @@ fn with_wiped_broker(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     scenario.fault_at(
         stream.within(20_000..=45_000),
         Fault::Wipe {
-            node: 3,
+            node: NodeId(4),
             down_ms: stream.magnitude(1..=5_000),
         },
     )

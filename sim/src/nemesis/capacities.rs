@@ -47,7 +47,13 @@ pub fn with_small_capacities(mut scenario: Scenario, seed: u64) -> Scenario {
     }
 
     let (audit, at) = (Audit::Crowd, stream.within(1..=scenario.safety_ms));
-    scenario.fault_at(at, Fault::Audit { audit, place: 0 })
+    scenario.fault_at(
+        at,
+        Fault::Audit {
+            audit,
+            partition_ref: 0,
+        },
+    )
 }
 
 /// Returns the audits that cannot complete when a capacity is full, on Kafka either.

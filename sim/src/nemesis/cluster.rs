@@ -4,11 +4,12 @@ use super::{ambush, crash, fault, power_loss, skew_nodes, trigger};
 use crate::{
     disk::Survival,
     kind::Kind,
-    network::{Cut, Ends},
-    plan::{Aim, Decisive, Fault, Plan, PlannedFault, Trigger},
+    network::{Ends, NetworkPath},
+    plan::{Aim, Decisive, Fault, Plan, PlannedFault, Trigger, node_id},
     random::{Stream, Streams},
     scenario::{CONTROL_PLANE, FlushPolicy, Scenario},
 };
+use seedlog_core::ids::NodeId;
 
 /// A kind of fault that a seed of the cluster swarm may have or leave out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +57,7 @@ const KINDS: &[ClusterKind] = &[
     ClusterKind::Node(Kind::ReadError),
     ClusterKind::Node(Kind::DiskStall),
     ClusterKind::Node(Kind::DiskFull),
-    ClusterKind::Node(Kind::IndexDamage),
+    ClusterKind::Node(Kind::IndexCorruption),
     ClusterKind::Node(Kind::Clock),
     ClusterKind::Node(Kind::Link),
     ClusterKind::Isolated,
@@ -231,7 +232,13 @@ fn add(kind: ClusterKind, nodes: usize, at: u64, stream: &mut Stream, plan: &mut
             let mut at = at;
             for _ in 0..stream.within(2..=5) {
                 let down_ms = stream.magnitude(1..=50);
-                push(Trigger::At(at), Fault::Crash { node, down_ms });
+                push(
+                    Trigger::At(at),
+                    Fault::Crash {
+                        node: node_id(node),
+                        down_ms,
+                    },
+                );
                 at += stream.magnitude(50..=3_000);
             }
         }
@@ -245,21 +252,33 @@ fn add(kind: ClusterKind, nodes: usize, at: u64, stream: &mut Stream, plan: &mut
         | ClusterKind::OneWay
         | ClusterKind::Control => {
             let for_ms = stream.magnitude(100..=15_000);
-            for cut in cuts(kind, node, nodes, stream) {
-                push(Trigger::At(at), Fault::Cut { cut, for_ms });
+            for blocked in blocked_paths(kind, node, nodes, stream) {
+                push(Trigger::At(at), Fault::NetworkPartition { blocked, for_ms });
             }
         }
         ClusterKind::Flapping => flap(node, nodes, at, stream, plan),
         ClusterKind::Zombie => {
             let for_ms = stream.within(5_000..=25_000);
-            push(Trigger::At(at), Fault::Pause { node, for_ms });
+            push(
+                Trigger::At(at),
+                Fault::Pause {
+                    node: node_id(node),
+                    for_ms,
+                },
+            );
         }
         ClusterKind::Rolling => {
             let mut at = at;
             for step in 0..nodes {
                 let node = (node + step) % nodes;
                 let down_ms = stream.magnitude(1..=1_000);
-                push(Trigger::At(at), Fault::CleanStop { node, down_ms });
+                push(
+                    Trigger::At(at),
+                    Fault::CleanStop {
+                        node: node_id(node),
+                        down_ms,
+                    },
+                );
                 at += stream.within(1_500..=5_000);
             }
         }
@@ -272,13 +291,13 @@ fn add(kind: ClusterKind, nodes: usize, at: u64, stream: &mut Stream, plan: &mut
         }
         ClusterKind::AtController => push(Trigger::At(at), aimed(Aim::Controller, stream)),
         ClusterKind::AtLeader => {
-            let place = stream.index(4);
+            let partition_ref = stream.index(4);
             let when = at_leaders(node, at, stream);
-            push(when, aimed(Aim::Leader { place }, stream));
+            push(when, aimed(Aim::Leader { partition_ref }, stream));
         }
         ClusterKind::Ambush => ambush::add(node, nodes, stream, plan),
         ClusterKind::Jam => {
-            for path in cuts(ClusterKind::OneWay, node, nodes, stream) {
+            for path in blocked_paths(ClusterKind::OneWay, node, nodes, stream) {
                 push(Trigger::At(at), ambush::jam(path, stream));
             }
         }
@@ -287,14 +306,17 @@ fn add(kind: ClusterKind, nodes: usize, at: u64, stream: &mut Stream, plan: &mut
 }
 
 fn flap(node: usize, nodes: usize, at: u64, stream: &mut Stream, plan: &mut Plan) {
-    let cuts = cuts(ClusterKind::Pair, node, nodes, stream);
+    let blocked_paths = blocked_paths(ClusterKind::Pair, node, nodes, stream);
     let mut at = at;
     for _ in 0..stream.within(3..=8) {
         let for_ms = stream.magnitude(20..=1_500);
-        for cut in &cuts {
+        for blocked in &blocked_paths {
             plan.faults.push(PlannedFault {
                 when: Trigger::At(at),
-                what: Fault::Cut { cut: *cut, for_ms },
+                what: Fault::NetworkPartition {
+                    blocked: *blocked,
+                    for_ms,
+                },
             });
         }
         at += for_ms + stream.magnitude(20..=1_500);
@@ -307,7 +329,7 @@ fn at_leaders(node: usize, at: u64, stream: &mut Stream) -> Trigger {
         return Trigger::At(at);
     }
     Trigger::Event {
-        node,
+        node: node_id(node),
         event: *stream.pick(&[Decisive::HighWatermark, Decisive::BecameLeader]),
         nth: stream.magnitude(1..=200),
         after_ms: 0,
@@ -320,15 +342,15 @@ pub(super) fn aimed(at: Aim, stream: &mut Stream) -> Fault {
         0 | 1 => crash(0, stream),
         2 => power_loss(0, stream),
         3 => Fault::Pause {
-            node: 0,
+            node: NodeId(1),
             for_ms: stream.magnitude(500..=15_000),
         },
         4 => Fault::CleanStop {
-            node: 0,
+            node: NodeId(1),
             down_ms: stream.magnitude(1..=2_000),
         },
-        _ => Fault::Cut {
-            cut: Cut::all_listeners(Ends::Node(0), Ends::Nodes),
+        _ => Fault::NetworkPartition {
+            blocked: NetworkPath::all_listeners(Ends::Node(NodeId(1)), Ends::Nodes),
             for_ms: stream.magnitude(500..=15_000),
         },
     };
@@ -338,29 +360,34 @@ pub(super) fn aimed(at: Aim, stream: &mut Stream) -> Fault {
     }
 }
 
-fn cuts(kind: ClusterKind, node: usize, nodes: usize, stream: &mut Stream) -> Vec<Cut> {
-    let own = Ends::Node(node);
-    let other = Ends::Node((node + 1 + stream.index(nodes - 1)) % nodes);
-    let cut = Cut::all_listeners;
+fn blocked_paths(
+    kind: ClusterKind,
+    node: usize,
+    nodes: usize,
+    stream: &mut Stream,
+) -> Vec<NetworkPath> {
+    let own = Ends::Node(node_id(node));
+    let other = Ends::Node(node_id((node + 1 + stream.index(nodes - 1)) % nodes));
+    let blocked = NetworkPath::all_listeners;
     match kind {
-        ClusterKind::Isolated => vec![cut(own, Ends::All), cut(Ends::All, own)],
-        ClusterKind::Alone => vec![cut(own, Ends::Nodes), cut(Ends::Nodes, own)],
+        ClusterKind::Isolated => vec![blocked(own, Ends::All), blocked(Ends::All, own)],
+        ClusterKind::Alone => vec![blocked(own, Ends::Nodes), blocked(Ends::Nodes, own)],
         ClusterKind::OneWay => {
             let with = *stream.pick(&[other, Ends::Nodes, Ends::All]);
             if stream.one_in(2) {
-                vec![cut(own, with)]
+                vec![blocked(own, with)]
             } else {
-                vec![cut(with, own)]
+                vec![blocked(with, own)]
             }
         }
         ClusterKind::Control => {
-            let control = |from, to| Cut {
+            let control = |from, to| NetworkPath {
                 listener: Some(CONTROL_PLANE),
-                ..cut(from, to)
+                ..blocked(from, to)
             };
             vec![control(own, Ends::Nodes), control(Ends::Nodes, own)]
         }
-        _ => vec![cut(own, other), cut(other, own)],
+        _ => vec![blocked(own, other), blocked(other, own)],
     }
 }
 
@@ -435,10 +462,14 @@ mod tests {
             let scenario = cluster_swarm("swarm", "swarm", seed);
             for fault in &scenario.planned().faults {
                 if let Fault::Ordered { order } = &fault.what
-                    && let crate::plan::Order::Configure { place, name, .. } = order
+                    && let crate::plan::Order::Configure {
+                        partition_ref,
+                        name,
+                        ..
+                    } = order
                     && name == "internal.segment.bytes"
                 {
-                    assert!(*place < scenario.targets().len(), "{seed:#x}");
+                    assert!(*partition_ref < scenario.targets().len(), "{seed:#x}");
                     changes += 1;
                 }
             }

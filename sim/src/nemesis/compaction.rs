@@ -3,7 +3,7 @@
 use crate::{
     disk::Survival,
     group::OFFSETS_RETENTION,
-    plan::{Audit, Fault, Glob, Moment, OpKind, Trigger},
+    plan::{Audit, Fault, Glob, Moment, OpKind, Trigger, node_id},
     random::Streams,
     scenario::Scenario,
 };
@@ -32,14 +32,17 @@ pub(super) fn with_compaction(mut scenario: Scenario, seed: u64) -> Scenario {
         let (node, down_ms) = (stream.index(scenario.brokers), stream.magnitude(1..=3_000));
         let file = Glob::new(stream.pick::<&str>(&["*.cleaned", "*.swap", "audit-*.log"]));
         let when = Trigger::Storage {
-            node,
+            node: node_id(node),
             kind: OpKind::Rename,
             file,
             nth: stream.within(1..=30),
             moment: Moment::After,
         };
         let fault = if stream.one_in(2) {
-            Fault::Crash { node, down_ms }
+            Fault::Crash {
+                node: node_id(node),
+                down_ms,
+            }
         } else {
             Fault::power_loss(node, down_ms, Survival::Scattered)
         };
@@ -53,7 +56,10 @@ pub(super) fn with_compaction(mut scenario: Scenario, seed: u64) -> Scenario {
         );
         scenario = scenario.fault_at(
             stream.within(5_000..=15_000),
-            Fault::Crash { node, down_ms },
+            Fault::Crash {
+                node: node_id(node),
+                down_ms,
+            },
         );
     }
     scenario
@@ -66,5 +72,11 @@ pub(super) fn with_compaction(mut scenario: Scenario, seed: u64) -> Scenario {
             "log.cleaner.io.buffer.load.factor",
             stream.pick::<&str>(&["0.9", "0.000001"]),
         )
-        .fault_at(1, Fault::Audit { audit, place: 0 })
+        .fault_at(
+            1,
+            Fault::Audit {
+                audit,
+                partition_ref: 0,
+            },
+        )
 }

@@ -2,7 +2,7 @@
 
 use super::{cluster::survival, compaction::is_compacted};
 use crate::{
-    plan::{Audit, Fault, Glob, PlannedDiskFault, Trigger},
+    plan::{Audit, Fault, Glob, PlannedDiskFault, Trigger, node_id},
     random::{Stream, Streams},
     scenario::Scenario,
 };
@@ -40,12 +40,22 @@ pub fn with_disasters(mut scenario: Scenario, seed: u64) -> Scenario {
         scenario = with_outage(scenario, at, stream);
         for _ in 0..stream.within(1..=2) {
             let node = stream.index(scenario.brokers);
-            scenario = scenario.fault_at(at, Fault::NeverReturn { node });
+            scenario = scenario.fault_at(
+                at,
+                Fault::NeverReturn {
+                    node: node_id(node),
+                },
+            );
         }
     }
     if keeps_voters && stream.one_in(8) {
         let first = stream.index(scenario.brokers);
-        scenario = scenario.fault(Trigger::End, Fault::LoseMajority { first });
+        scenario = scenario.fault(
+            Trigger::End,
+            Fault::LoseMajority {
+                first: node_id(first),
+            },
+        );
     }
     scenario
 }
@@ -58,7 +68,13 @@ fn with_outage(scenario: Scenario, at: u64, stream: &mut Stream) -> Scenario {
     }
     (0..scenario.brokers).fold(scenario, |scenario, node| {
         let down_ms = stream.magnitude(1..=3_000);
-        scenario.fault_at(at, Fault::Crash { node, down_ms })
+        scenario.fault_at(
+            at,
+            Fault::Crash {
+                node: node_id(node),
+                down_ms,
+            },
+        )
     })
 }
 
@@ -79,14 +95,21 @@ fn with_restore(
         scenario = with_outage(scenario, at, stream);
     }
     let (directory, down_ms) = (directory.map(Glob::new), stream.magnitude(1..=3_000));
-    scenario.fault_at(taken, Fault::Snapshot { node }).fault_at(
-        at,
-        Fault::Restore {
-            node,
-            directory,
-            down_ms,
-        },
-    )
+    scenario
+        .fault_at(
+            taken,
+            Fault::Snapshot {
+                node: node_id(node),
+            },
+        )
+        .fault_at(
+            at,
+            Fault::Restore {
+                node: node_id(node),
+                directory,
+                down_ms,
+            },
+        )
 }
 
 /// The compacted topic is deleted when its audit ends, which is before most other restores.
@@ -94,12 +117,17 @@ fn with_early_restore(scenario: Scenario, node: usize, stream: &mut Stream) -> S
     let taken = stream.within(3_000..=12_000);
     let at = taken + stream.within(2_000..=20_000);
     let restore = Fault::Restore {
-        node,
+        node: node_id(node),
         directory: Some(Glob::new("audit-*-compacted-0")),
         down_ms: stream.magnitude(1..=3_000),
     };
     scenario
-        .fault_at(taken, Fault::Snapshot { node })
+        .fault_at(
+            taken,
+            Fault::Snapshot {
+                node: node_id(node),
+            },
+        )
         .fault_at(at, restore)
 }
 
@@ -115,6 +143,12 @@ fn with_lying_fsync(scenario: Scenario, node: usize, stream: &mut Stream) -> Sce
     };
     let fault = PlannedDiskFault::LieAboutLogs { for_ms };
     scenario
-        .fault_at(at.saturating_sub(for_ms), Fault::Disk { node, fault })
+        .fault_at(
+            at.saturating_sub(for_ms),
+            Fault::Disk {
+                node: node_id(node),
+                fault,
+            },
+        )
         .fault_at(at, power_loss)
 }

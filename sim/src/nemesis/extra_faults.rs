@@ -1,11 +1,12 @@
 //! Adds admin operations, CPU starvation, stale controllers and node losses to a cluster swarm, from separate random streams.
 
 use crate::{
-    network::{Cut, Ends, Jam},
-    plan::{Aim, Fault, LinkFault, Order, Plan, PlannedFault, Trigger},
+    network::{Ends, Jam, NetworkPath},
+    plan::{Aim, Fault, LinkFault, Order, Plan, PlannedFault, Trigger, node_id},
     random::{Stream, Streams},
     scenario::{CONTROL_PLANE, DATA_PLANE, Scenario},
 };
+use seedlog_core::ids::NodeId;
 
 /// Enables unclean leader election for the last topic, on some seeds.
 pub(super) fn allow_unclean(scenario: Scenario, seed: u64) -> Scenario {
@@ -42,7 +43,7 @@ pub(super) fn add(
 /// Moves a partition's leadership repeatedly, by clean restarts and preferred elections. Producers often pause meanwhile, which
 /// yields epochs without records.
 fn transfers(at: u64, stream: &mut Stream, plan: &mut Plan) {
-    let place = stream.index(4);
+    let partition_ref = stream.index(4);
     let steps = stream.within(1..=3);
     let step_ms = stream.within(800..=4_000);
     let mut push = |at, what| {
@@ -56,47 +57,50 @@ fn transfers(at: u64, stream: &mut Stream, plan: &mut Plan) {
     for step in 0..steps {
         let at = at + step * step_ms;
         let stop = Fault::CleanStop {
-            node: 0,
+            node: NodeId(1),
             down_ms: stream.magnitude(1..=200),
         };
         let away = Fault::Aimed {
-            at: Aim::Leader { place },
+            at: Aim::Leader { partition_ref },
             fault: Box::new(stop),
         };
         push(at, away);
-        let order = Order::ElectPreferred { place };
+        let order = Order::ElectPreferred { partition_ref };
         push(at + step_ms / 3, Fault::Ordered { order });
     }
 }
 
 /// Blocks followers until the ISR may shrink to the leader, kills the leader, and requests an unclean election.
 fn last_replica_lost(at: u64, stream: &mut Stream, plan: &mut Plan) {
-    let place = stream.index(4);
+    let partition_ref = stream.index(4);
     let mut push = |at, what| {
         let when = Trigger::At(at);
         plan.faults.push(PlannedFault { when, what });
     };
     let for_ms = stream.magnitude(1_000..=12_000);
     for nth in 0..2 {
-        let cut = Cut {
-            from: Ends::Node(0),
+        let blocked = NetworkPath {
+            from: Ends::Node(NodeId(1)),
             to: Ends::Nodes,
             listener: Some(DATA_PLANE),
         };
         let silent = Fault::Aimed {
-            at: Aim::Follower { place, nth },
-            fault: Box::new(Fault::Cut { cut, for_ms }),
+            at: Aim::Follower { partition_ref, nth },
+            fault: Box::new(Fault::NetworkPartition { blocked, for_ms }),
         };
         push(at + stream.magnitude(1..=2_000), silent);
     }
     let at = at + for_ms;
     let down_ms = stream.magnitude(500..=15_000);
     let crash = Fault::Aimed {
-        at: Aim::Leader { place },
-        fault: Box::new(Fault::Crash { node: 0, down_ms }),
+        at: Aim::Leader { partition_ref },
+        fault: Box::new(Fault::Crash {
+            node: NodeId(1),
+            down_ms,
+        }),
     };
     push(at, crash);
-    let order = Order::ElectUncleanly { place };
+    let order = Order::ElectUncleanly { partition_ref };
     push(at + stream.magnitude(1..=10_000), Fault::Ordered { order });
 }
 
@@ -105,7 +109,7 @@ fn starve(at: u64, node: usize, stream: &mut Stream, plan: &mut Plan) {
     plan.faults.push(PlannedFault {
         when: Trigger::At(at),
         what: Fault::Starve {
-            node,
+            node: node_id(node),
             by_us: stream.magnitude(100..=20_000),
             for_ms: stream.magnitude(500..=15_000),
         },
@@ -114,7 +118,7 @@ fn starve(at: u64, node: usize, stream: &mut Stream, plan: &mut Plan) {
 
 /// Changes a dynamic topic config, and often changes it again soon after.
 fn reconfigure(at: u64, (batch, partitions): (u64, usize), stream: &mut Stream, plan: &mut Plan) {
-    let place = stream.index(4);
+    let partition_ref = stream.index(4);
     let name = *stream.pick(&[
         "min.insync.replicas",
         "min.insync.replicas",
@@ -125,9 +129,9 @@ fn reconfigure(at: u64, (batch, partitions): (u64, usize), stream: &mut Stream, 
         "internal.segment.bytes",
     ]);
     // A batch larger than a segment is always rejected, and `batch` does not bound the coordinators' batches.
-    let place = match name {
-        "internal.segment.bytes" => place % partitions,
-        _ => place,
+    let partition_ref = match name {
+        "internal.segment.bytes" => partition_ref % partitions,
+        _ => partition_ref,
     };
     let mut at = at;
     for _ in 0..stream.within(1..=3) {
@@ -140,7 +144,7 @@ fn reconfigure(at: u64, (batch, partitions): (u64, usize), stream: &mut Stream, 
             _ => (batch + stream.magnitude(64..=65_536)).to_string(),
         };
         let order = Order::Configure {
-            place,
+            partition_ref,
             name: name.to_owned(),
             value,
         };
@@ -179,22 +183,32 @@ pub(super) fn depose(
         };
         plan.faults.push(PlannedFault { when, what });
     };
-    let cut = |from, to, listener| Cut {
+    let blocked = |from, to, listener| NetworkPath {
         from,
         to,
         listener: Some(listener),
     };
     let first = stream.index(nodes - 1);
-    for places in (first..first + nodes / 2).map(|nth| 1 + nth % (nodes - 1)) {
-        let cut = cut(Ends::After(places), Ends::Node(0), CONTROL_PLANE);
+    for partition_table in (first..first + nodes / 2).map(|nth| 1 + nth % (nodes - 1)) {
+        let blocked = blocked(
+            Ends::After(partition_table),
+            Ends::Node(NodeId(1)),
+            CONTROL_PLANE,
+        );
         let for_ms = deaf_ms;
-        push(at, Fault::Cut { cut, for_ms });
+        push(at, Fault::NetworkPartition { blocked, for_ms });
     }
-    push(at, Fault::Pause { node: 0, for_ms });
-    let cut = cut(Ends::Node(0), Ends::Nodes, DATA_PLANE);
+    push(
+        at,
+        Fault::Pause {
+            node: NodeId(1),
+            for_ms,
+        },
+    );
+    let blocked = blocked(Ends::Node(NodeId(1)), Ends::Nodes, DATA_PLANE);
     push(
         at + stream.within(11_000..=13_000),
-        Fault::Cut { cut, for_ms },
+        Fault::NetworkPartition { blocked, for_ms },
     );
     let lag = stream.magnitude(500..=2_000).to_string();
     scenario.property("replica.lag.time.max.ms", &lag)
@@ -215,7 +229,7 @@ pub(super) fn lag(seed: u64, (nodes, lasting_ms): (usize, u64), plan: &mut Plan)
     let mut at = stream.within(1..=lasting_ms);
     let for_ms = rounds * round_ms;
     let late = |node, listener, by_ms| {
-        let path = Cut {
+        let path = NetworkPath {
             from: Ends::Nodes,
             to: Ends::Node(node),
             listener: Some(listener),
@@ -226,17 +240,23 @@ pub(super) fn lag(seed: u64, (nodes, lasting_ms): (usize, u64), plan: &mut Plan)
     };
     let first = stream.index(nodes);
     for node in (0..nodes).filter(|node| *node != first) {
-        push(at, late(node, CONTROL_PLANE, stream.within(50..=800)));
+        push(
+            at,
+            late(node_id(node), CONTROL_PLANE, stream.within(50..=800)),
+        );
     }
     // One replica lags behind the others.
     let behind = stream.index(nodes);
-    push(at, late(behind, DATA_PLANE, stream.magnitude(1..=100)));
-    let place = stream.index(4);
+    push(
+        at,
+        late(node_id(behind), DATA_PLANE, stream.magnitude(1..=100)),
+    );
+    let partition_ref = stream.index(4);
     for _ in 0..rounds {
-        let order = Order::ElectPreferred { place };
+        let order = Order::ElectPreferred { partition_ref };
         push(at, Fault::Ordered { order });
         let stop = Fault::CleanStop {
-            node: stream.index(nodes),
+            node: node_id(stream.index(nodes)),
             down_ms: stream.magnitude(1..=200),
         };
         // Usually targets the new leader, if it is known yet.
@@ -244,7 +264,7 @@ pub(super) fn lag(seed: u64, (nodes, lasting_ms): (usize, u64), plan: &mut Plan)
             stop
         } else {
             Fault::Aimed {
-                at: Aim::Leader { place },
+                at: Aim::Leader { partition_ref },
                 fault: Box::new(stop),
             }
         };
@@ -260,7 +280,7 @@ pub(super) fn wipe(seed: u64, (nodes, lasting_ms): (usize, u64), plan: &mut Plan
         // Records that only this node had become unreachable, so the wipe comes after many writes.
         let when = Trigger::At(stream.within(lasting_ms / 2..=lasting_ms));
         let what = Fault::Wipe {
-            node: stream.index(nodes),
+            node: node_id(stream.index(nodes)),
             down_ms: stream.magnitude(1..=5_000),
         };
         plan.faults.push(PlannedFault { when, what });
@@ -274,15 +294,15 @@ pub(super) fn leave_behind(seed: u64, nodes: usize, plan: &mut Plan) {
         return;
     }
     let node = stream.index(nodes);
-    let cut = |from, to| Fault::Cut {
-        cut: Cut::all_listeners(from, to),
+    let blocked = |from, to| Fault::NetworkPartition {
+        blocked: NetworkPath::all_listeners(from, to),
         for_ms: FOREVER_MS,
     };
     let fault = match stream.below(4) {
-        0 => cut(Ends::Node(node), Ends::All),
-        1 => cut(Ends::All, Ends::Node(node)),
+        0 => blocked(Ends::Node(node_id(node)), Ends::All),
+        1 => blocked(Ends::All, Ends::Node(node_id(node))),
         2 => Fault::Link {
-            node,
+            node: node_id(node),
             fault: LinkFault::Slow {
                 by_ms: stream.magnitude(1..=30),
                 for_ms: FOREVER_MS,
@@ -293,7 +313,7 @@ pub(super) fn leave_behind(seed: u64, nodes: usize, plan: &mut Plan) {
     let at = match stream.below(3) {
         0 => Some(Aim::Controller),
         1 => Some(Aim::Leader {
-            place: stream.index(4),
+            partition_ref: stream.index(4),
         }),
         _ => None,
     };

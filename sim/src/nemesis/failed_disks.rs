@@ -1,7 +1,7 @@
 //! Disks that hang for long or for good, or turn read-only, in a swarm.
 
 use crate::{
-    plan::{Aim, Audit, Fault, PlannedDiskFault},
+    plan::{Aim, Audit, Fault, PlannedDiskFault, node_id},
     random::Streams,
     scenario::Scenario,
 };
@@ -31,13 +31,13 @@ pub fn with_failed_disk(scenario: Scenario, seed: u64) -> Scenario {
         _ => return scenario,
     };
     let fault = Fault::Disk {
-        node: stream.index(scenario.brokers),
+        node: node_id(stream.index(scenario.brokers)),
         fault,
     };
     let aim = match stream.below(3) {
         0 => Aim::Controller,
         1 => Aim::Leader {
-            place: stream.index(4),
+            partition_ref: stream.index(4),
         },
         _ => return scenario.fault_at(at, fault),
     };

@@ -6,6 +6,7 @@ use crate::{
     random::{Stream, Streams},
     scenario::Scenario,
 };
+use seedlog_core::ids::NodeId;
 
 /// An fsync that is missing from one of these shows only if the power fails before the next flush.
 const LOCAL: &str = "log-opened ready tail-cut journal-replayed segment-rolled log-compacted log-start-moved file-renamed \
@@ -62,7 +63,10 @@ fn add(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
         };
         faults.push((
             "isr-proposed EndTxn ShareAcknowledge",
-            Fault::Link { node: 0, fault },
+            Fault::Link {
+                node: NodeId(1),
+                fault,
+            },
         ));
     }
     for planned in scenario.plan.faults.iter().filter(|_| stream.one_in(3)) {

@@ -1,7 +1,7 @@
 //! A cluster that begins as one node and is joined by two brokers, in a swarm.
 
 use crate::{
-    plan::{Fault, Trigger},
+    plan::{Fault, Trigger, node_id},
     random::Streams,
     scenario::Scenario,
 };
@@ -26,14 +26,17 @@ pub fn with_growth(mut scenario: Scenario, seed: u64) -> Scenario {
             |node: usize| node == 0 || matches!(fault.when, Trigger::At(at) if at > joins[node]);
         fault.when != Trigger::Heal
             && match fault.what {
-                Fault::Wipe { .. } | Fault::Damage { .. } => false,
+                Fault::Wipe { .. } | Fault::CorruptOffline { .. } => false,
                 Fault::PowerLossAll { .. } => has_joined(2),
                 _ => fault.what.node().is_none_or(has_joined),
             }
     });
     (1..=2).fold(scenario.brokers(1), |scenario, node| {
-        scenario
-            .late_broker()
-            .fault_at(joins[node], Fault::Join { node })
+        scenario.late_broker().fault_at(
+            joins[node],
+            Fault::Join {
+                node: node_id(node),
+            },
+        )
     })
 }

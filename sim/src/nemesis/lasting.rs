@@ -2,7 +2,7 @@
 
 use super::{cluster::aimed, operator_faults::far_off_ms};
 use crate::{
-    plan::{Aim, Audit, Fault, LastingFault, Trigger},
+    plan::{Aim, Audit, Fault, LastingFault, Trigger, node_id},
     random::{Stream, Streams},
     scenario::Scenario,
 };
@@ -44,7 +44,13 @@ pub fn with_lasting_faults(mut scenario: Scenario, seed: u64) -> Scenario {
         if stream.one_in(6) || kind == Some(Kind::NoQuorum) {
             for _ in 0..6 {
                 let (audit, at) = (Audit::Tenant, stream.below(scenario.safety_ms));
-                scenario = scenario.fault_at(at, Fault::Audit { audit, place: 0 });
+                scenario = scenario.fault_at(
+                    at,
+                    Fault::Audit {
+                        audit,
+                        partition_ref: 0,
+                    },
+                );
             }
         }
     }
@@ -119,7 +125,12 @@ fn wrong_clocks(scenario: &Scenario, stream: &mut Stream) -> LastingFault {
     let off_ms = far_off_ms(stream);
     let may_be_behind = scenario.has_dedicated_controllers();
     LastingFault::WrongClocks {
-        nodes: voters.cycle().skip(first).take(count.min(2)).collect(),
+        nodes: voters
+            .cycle()
+            .skip(first)
+            .take(count.min(2))
+            .map(node_id)
+            .collect(),
         off_ms: if may_be_behind { off_ms } else { off_ms.abs() },
     }
 }

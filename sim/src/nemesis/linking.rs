@@ -121,7 +121,7 @@ fn source_faults(stream: &mut Stream) -> Vec<SourceFault> {
 
 fn leader_fault(scenario: &Scenario, stream: &mut Stream) -> Fault {
     if scenario.brokers > 1 {
-        aimed(Aim::MIRROR, stream)
+        aimed(Aim::Mirror, stream)
     } else if stream.one_in(2) {
         crash(0, stream)
     } else {

@@ -31,10 +31,10 @@ fn with_recreation(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
         // These name their topic, which is ambiguous once it is recreated.
         if let Fault::Audit {
             audit: Audit::Lookups | Audit::FetchSession | Audit::DeleteRecords | Audit::Tenant,
-            place,
+            partition_ref,
         } = &mut fault.what
         {
-            *place %= kept;
+            *partition_ref %= kept;
         }
     }
     let shape = (scenario.brokers, scenario.safety_ms);
@@ -48,9 +48,15 @@ fn with_reassignments(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
         return scenario;
     }
     for _ in 0..4 {
-        let (audit, place) = (Audit::Reassignment, stream.index(scenario.targets().len()));
+        let (audit, partition_ref) = (Audit::Reassignment, stream.index(scenario.targets().len()));
         let at = stream.within(1..=scenario.safety_ms);
-        scenario = scenario.fault_at(at, Fault::Audit { audit, place });
+        scenario = scenario.fault_at(
+            at,
+            Fault::Audit {
+                audit,
+                partition_ref,
+            },
+        );
     }
     scenario
 }
@@ -72,7 +78,13 @@ fn with_producer_expiry(mut scenario: Scenario, stream: &mut Stream) -> Scenario
     };
     scenario.plan.faults.retain(|it| !needs_producers(&it.what));
     let (audit, at) = (Audit::ProducerExpiry, stream.within(1..=scenario.safety_ms));
-    scenario.fault_at(at, Fault::Audit { audit, place: 0 })
+    scenario.fault_at(
+        at,
+        Fault::Audit {
+            audit,
+            partition_ref: 0,
+        },
+    )
 }
 
 fn has(scenario: &Scenario, wanted: Audit) -> bool {

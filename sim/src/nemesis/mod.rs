@@ -6,12 +6,12 @@
 use crate::{
     budget::Budget,
     cluster::Surroundings,
-    disk::{Damage, Latency, Survival},
+    disk::{Corruption, Latency, Survival},
     history::Acks,
     network::LinkProfile,
     plan::{
         ClockFault, Decisive, Fault, Glob, LinkFault, Moment, OpKind, Plan, PlannedDiskFault,
-        PlannedFault, Trigger,
+        PlannedFault, Trigger, node_id,
     },
     random::{Stream, Streams},
     scenario::{FlushPolicy, Producers, Scenario},
@@ -135,7 +135,13 @@ impl Nemesis {
                 let mut at = at;
                 for _ in 0..stream.within(3..=8) {
                     let down_ms = stream.magnitude(1..=50);
-                    push(Trigger::At(at), Fault::Crash { node, down_ms });
+                    push(
+                        Trigger::At(at),
+                        Fault::Crash {
+                            node: node_id(node),
+                            down_ms,
+                        },
+                    );
                     at += stream.magnitude(1..=400);
                 }
             }
@@ -148,7 +154,7 @@ impl Nemesis {
             | Kind::ReadError
             | Kind::DiskStall
             | Kind::DiskFull
-            | Kind::IndexDamage
+            | Kind::IndexCorruption
             | Kind::Clock
             | Kind::Link => {
                 let what = fault(kind, node, stream);
@@ -311,14 +317,14 @@ fn trigger(kind: Kind, node: usize, at: u64, stream: &mut Stream) -> Trigger {
         let event = *stream.pick(&[
             Decisive::Ready,
             Decisive::LogOpened,
-            Decisive::TailCut,
+            Decisive::TailTruncated,
             Decisive::SegmentRolled,
             Decisive::HighWatermark,
             Decisive::LogStartMoved,
-            Decisive::Answered,
+            Decisive::Responded,
         ]);
         return Trigger::Event {
-            node,
+            node: node_id(node),
             event,
             nth: stream.magnitude(1..=200),
             after_ms: 0,
@@ -348,7 +354,7 @@ fn trigger(kind: Kind, node: usize, at: u64, stream: &mut Stream) -> Trigger {
         _ => Moment::After,
     };
     Trigger::Storage {
-        node,
+        node: node_id(node),
         kind,
         file,
         nth,
@@ -357,16 +363,19 @@ fn trigger(kind: Kind, node: usize, at: u64, stream: &mut Stream) -> Trigger {
 }
 
 fn fault(kind: Kind, node: usize, stream: &mut Stream) -> Fault {
-    let disk = |fault| Fault::Disk { node, fault };
+    let disk = |fault| Fault::Disk {
+        node: node_id(node),
+        fault,
+    };
     match kind {
         Kind::Crash | Kind::RestartStorm | Kind::CrashThenPowerLoss => crash(node, stream),
         Kind::PowerLoss => power_loss(node, stream),
         Kind::Pause => Fault::Pause {
-            node,
+            node: node_id(node),
             for_ms: stream.magnitude(10..=15_000),
         },
         Kind::CleanStop => Fault::CleanStop {
-            node,
+            node: node_id(node),
             down_ms: stream.magnitude(1..=2_000),
         },
         Kind::SyncError => disk(PlannedDiskFault::FailSync {
@@ -391,19 +400,24 @@ fn fault(kind: Kind, node: usize, stream: &mut Stream) -> Fault {
             room: stream.magnitude(1..=20_000),
             for_ms: stream.magnitude(100..=10_000),
         }),
-        Kind::IndexDamage => Fault::Damage {
-            node,
-            damage: *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove]),
+        Kind::IndexCorruption => Fault::CorruptOffline {
+            node: node_id(node),
+            corruption: *stream.pick(&[
+                Corruption::FlipBit,
+                Corruption::Truncate,
+                Corruption::Zero,
+                Corruption::Remove,
+            ]),
             file: Glob::new(stream.pick::<&str>(&["*.index", "*.timeindex"])),
             down_ms: stream.magnitude(1..=500),
             clean: stream.one_in(2),
         },
         Kind::Clock => Fault::Clock {
-            node,
+            node: node_id(node),
             fault: clock(stream),
         },
         Kind::Link => Fault::Link {
-            node,
+            node: node_id(node),
             fault: link(stream),
         },
     }
@@ -415,7 +429,7 @@ fn crash(node: usize, stream: &mut Stream) -> Fault {
 
 fn power_loss(node: usize, stream: &mut Stream) -> Fault {
     Fault::PowerLoss {
-        node,
+        node: node_id(node),
         down_ms: stream.magnitude(1..=4_000),
         survival: *stream.pick(&[
             Survival::Mixed,
@@ -482,7 +496,7 @@ pub fn beyond(nodes: usize, lasting_ms: u64, budget: Budget, stream: &mut Stream
         return plan;
     }
     for _ in 0..stream.within(1..=4) {
-        let node = stream.index(nodes);
+        let node = node_id(stream.index(nodes));
         let what = match stream.below(4) {
             0 => Fault::Disk {
                 node,
@@ -498,9 +512,13 @@ pub fn beyond(nodes: usize, lasting_ms: u64, budget: Budget, stream: &mut Stream
                 node,
                 down_ms: stream.magnitude(1..=1_000),
             },
-            _ => Fault::Damage {
+            _ => Fault::CorruptOffline {
                 node,
-                damage: *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero]),
+                corruption: *stream.pick(&[
+                    Corruption::FlipBit,
+                    Corruption::Truncate,
+                    Corruption::Zero,
+                ]),
                 file: Glob::new("*.log"),
                 down_ms: stream.magnitude(1..=500),
                 clean: stream.one_in(2),

@@ -15,14 +15,14 @@ pub(super) fn with_moves(mut scenario: Scenario, seed: u64) -> Scenario {
     if scenario.brokers == 3 && !stream.one_in(4) {
         (scenario.brokers, scenario.voters) = (4, Some(3));
     }
-    let places = scenario.places().len();
+    let partition_table = scenario.partition_table().len();
     let count = if scenario.brokers > 1 {
         stream.within(4..=14)
     } else {
         1
     };
     let mut audits: Vec<(Audit, usize)> = (0..count)
-        .map(|_| (Audit::Reassignment, stream.index(places)))
+        .map(|_| (Audit::Reassignment, stream.index(partition_table)))
         .collect();
     // Broker 1 is a voter, so no fault gets it unregistered.
     audits.extend(
@@ -30,9 +30,15 @@ pub(super) fn with_moves(mut scenario: Scenario, seed: u64) -> Scenario {
             .into_iter()
             .filter(|_| stream.one_in(2)),
     );
-    for (audit, place) in audits {
+    for (audit, partition_ref) in audits {
         let at = stream.within(1..=scenario.safety_ms * 3 / 4);
-        scenario = scenario.fault_at(at, Fault::Audit { audit, place });
+        scenario = scenario.fault_at(
+            at,
+            Fault::Audit {
+                audit,
+                partition_ref,
+            },
+        );
     }
     super::compaction::with_compaction(scenario, seed)
 }

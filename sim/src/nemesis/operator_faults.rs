@@ -2,7 +2,7 @@
 
 use crate::{
     group::OFFSETS_RETENTION,
-    plan::{Endpoint, Fault, LostObjects, OperatorFault, Plan},
+    plan::{Endpoint, Fault, LostObjects, OperatorFault, Plan, node_id},
     random::{Stream, Streams},
     scenario::Scenario,
 };
@@ -72,7 +72,7 @@ fn with_frequent_expiry(scenario: Scenario) -> Scenario {
 fn with_other_defaults(scenario: Scenario, stream: &mut Stream) -> Scenario {
     // The first node of a growing cluster would be alone with its defaults, which makes them the operator's.
     let first = usize::from(scenario.brokers == 1);
-    let node = first + stream.index(scenario.nodes() - first);
+    let node = node_id(first + stream.index(scenario.nodes() - first));
     let limit = if stream.one_in(2) {
         ("log.retention.ms", stream.magnitude(2_000..=10_000))
     } else {
@@ -108,10 +108,16 @@ fn with_wrong_clock(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     let off_ms = far_off_ms(stream);
     scenario = scenario.fault_at(
         at,
-        Fault::Operator(OperatorFault::SetClock { node, off_ms }),
+        Fault::Operator(OperatorFault::SetClock {
+            node: node_id(node),
+            off_ms,
+        }),
     );
     if stream.one_in(2) {
-        let correction = OperatorFault::SetClock { node, off_ms: 0 };
+        let correction = OperatorFault::SetClock {
+            node: node_id(node),
+            off_ms: 0,
+        };
         scenario = scenario.fault_at(
             at + stream.within(1_000..=10_000),
             Fault::Operator(correction),
@@ -125,7 +131,7 @@ fn with_wrong_store(scenario: Scenario, stream: &mut Stream) -> Scenario {
         stream.within(0..=scenario.safety_ms / 2),
         stream.within(3_000..=40_000),
     );
-    let node = stream.index(scenario.brokers);
+    let node = node_id(stream.index(scenario.brokers));
     let store = match stream.below(3) {
         0 => Endpoint::WebServer,
         // The store of a sole broker is the cluster's by definition.
@@ -170,6 +176,9 @@ fn with_copy(scenario: Scenario, stream: &mut Stream) -> Scenario {
         .fault_at(taken, Fault::Operator(OperatorFault::BackUp))
         .fault_at(
             at,
-            Fault::Operator(OperatorFault::StartCopy { forced, for_ms }),
+            Fault::Operator(OperatorFault::StartCopy {
+                forced: forced.map(node_id),
+                for_ms,
+            }),
         )
 }

@@ -1,7 +1,7 @@
 //! Voter changes and a short metadata log in a swarm.
 
 use crate::{
-    plan::{Audit, Fault, Trigger},
+    plan::{Audit, Fault, Trigger, node_id},
     random::Streams,
     scenario::Scenario,
 };
@@ -15,7 +15,7 @@ pub(super) fn with_quorum_changes(mut scenario: Scenario, seed: u64) -> Scenario
     let mut faults = scenario.plan.faults.iter();
     let loses_node = faults.any(|fault| {
         fault.when == Trigger::Heal
-            || matches!(fault.what, Fault::Wipe { node, .. } if node < scenario.voters())
+            || matches!(fault.what, Fault::Wipe { node, .. } if node < node_id(scenario.voters()))
     });
     if loses_node || stream.one_in(2) {
         return scenario;
@@ -26,7 +26,7 @@ pub(super) fn with_quorum_changes(mut scenario: Scenario, seed: u64) -> Scenario
             at,
             Fault::Audit {
                 audit: Audit::Voters,
-                place: 0,
+                partition_ref: 0,
             },
         );
     }

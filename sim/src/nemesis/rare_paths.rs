@@ -2,7 +2,7 @@
 
 use super::cluster::aimed;
 use crate::{
-    plan::{Aim, Fault, Glob, PlannedDiskFault},
+    plan::{Aim, Fault, Glob, PlannedDiskFault, node_id},
     random::Streams,
     scenario::Scenario,
 };
@@ -32,7 +32,7 @@ pub fn with_rare_paths(mut scenario: Scenario, seed: u64) -> Scenario {
     if stream.one_in(2) && nodes > 1 {
         for _ in 0..stream.within(2..=5) {
             let fault = Fault::FailRequests {
-                node: stream.index(nodes),
+                node: node_id(stream.index(nodes)),
                 for_ms: stream.within(2_000..=20_000),
             };
             scenario = scenario.fault_at(stream.within(0..=lasting_ms), fault);
@@ -66,7 +66,13 @@ pub fn with_rare_paths(mut scenario: Scenario, seed: u64) -> Scenario {
                 short: stream.one_in(2),
             };
             let at = stream.within(0..=lasting_ms);
-            scenario = scenario.fault_at(at, Fault::Disk { node, fault });
+            scenario = scenario.fault_at(
+                at,
+                Fault::Disk {
+                    node: node_id(node),
+                    fault,
+                },
+            );
         }
     }
     scenario

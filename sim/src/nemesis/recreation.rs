@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use super::{crash, power_loss};
 use crate::{
-    network::{Cut, Ends},
-    plan::{Fault, Plan, PlannedFault, Trigger},
+    network::{Ends, NetworkPath},
+    plan::{Fault, Plan, PlannedFault, Trigger, node_id},
     random::{Stream, Streams},
 };
 
@@ -18,14 +18,14 @@ pub(super) fn add(seed: u64, nodes: usize, lasting_ms: u64, plan: &mut Plan) {
 }
 
 pub(super) fn recreate(
-    places: Range<usize>,
+    partition_refs: Range<usize>,
     (nodes, lasting_ms): (usize, u64),
     stream: &mut Stream,
     plan: &mut Plan,
 ) {
     for _ in 0..stream.within(1..=3) {
         let at = stream.within(1..=lasting_ms);
-        let place = places.start + stream.index(places.len());
+        let partition_ref = partition_refs.start + stream.index(partition_refs.len());
         let mut ordered_at = at;
         if stream.permille(700) {
             let away_ms = stream.within(3_000..=20_000);
@@ -35,7 +35,14 @@ pub(super) fn recreate(
         // A topic may be recreated more than once during the broker's absence.
         for _ in 0..stream.within(1..=2) {
             let pause_ms = stream.magnitude(1..=1_000);
-            push(plan, ordered_at, Fault::Recreate { place, pause_ms });
+            push(
+                plan,
+                ordered_at,
+                Fault::Recreate {
+                    partition_ref,
+                    pause_ms,
+                },
+            );
             ordered_at += stream.magnitude(500..=5_000);
         }
     }
@@ -45,22 +52,25 @@ pub(super) fn recreate(
 fn leave(node: usize, (at, away_ms): (u64, u64), stream: &mut Stream, plan: &mut Plan) {
     let mut fault = match stream.below(4) {
         0 => {
-            let own = Ends::Node(node);
+            let own = Ends::Node(node_id(node));
             for (from, to) in [(own, Ends::All), (Ends::All, own)] {
                 let listener = None;
-                let cut = Cut { from, to, listener };
+                let blocked = NetworkPath { from, to, listener };
                 push(
                     plan,
                     at,
-                    Fault::Cut {
-                        cut,
+                    Fault::NetworkPartition {
+                        blocked,
                         for_ms: away_ms,
                     },
                 );
             }
             return;
         }
-        1 => Fault::CleanStop { node, down_ms: 0 },
+        1 => Fault::CleanStop {
+            node: node_id(node),
+            down_ms: 0,
+        },
         2 => crash(node, stream),
         _ => power_loss(node, stream),
     };

@@ -29,7 +29,7 @@ pub fn with_schemas(mut scenario: Scenario, seed: u64) -> Scenario {
     };
     for _ in 0..stream.within(2..=4) {
         let fault = if scenario.brokers > 1 {
-            aimed(Aim::SCHEMA_REGISTRY, stream)
+            aimed(Aim::SchemaRegistry, stream)
         } else if stream.one_in(2) {
             crash(0, stream)
         } else {

@@ -2,14 +2,16 @@
 
 use super::cluster::survival;
 use crate::{
-    network::{Cut, Ends},
+    network::{Ends, NetworkPath},
     partition_table::topic_partition,
     plan::{
         Aim, Fault, Order, PlannedDiskFault, PlannedFault, StoreFault, TieredRecovery, Trigger,
+        node_id,
     },
     random::{Stream, Streams},
     scenario::{CONTROL_PLANE, DATA_PLANE, Scenario},
 };
+use seedlog_core::ids::NodeId;
 
 /// Each entry lists alternatives, of which the first to occur counts.
 const RECOVERIES: &[&str] = &[
@@ -64,7 +66,7 @@ pub fn with_second_faults(mut scenario: Scenario, seed: u64) -> Scenario {
         if stream.one_in(3) && (!scenario.is_tiered() || scenario.applications.is_empty()) {
             scenario = with_unclean_elections(scenario, "t0", stream);
         }
-        let node = stream.index(scenario.brokers);
+        let node = node_id(stream.index(scenario.brokers));
         // It needs a whole cluster, so it precedes the loss of a majority.
         let (when, what) = (Trigger::End, Fault::ForceQuorum { node });
         scenario.plan.faults.insert(0, PlannedFault { when, what });
@@ -112,7 +114,7 @@ pub fn with_handovers(mut scenario: Scenario, roles: &[Aim], stream: &mut Stream
             4 => Some(aimed(
                 *stream.pick(roles),
                 Fault::FailRequests {
-                    node: 0,
+                    node: NodeId(1),
                     for_ms: 15_000,
                 },
             )),
@@ -202,7 +204,15 @@ fn disk_fault_in_recovery(stream: &mut Stream) -> Fault {
             },
         )
     };
-    Fault::After(steps.to_owned(), 0, Fault::Disk { node: 0, fault }.into())
+    Fault::After(
+        steps.to_owned(),
+        0,
+        Fault::Disk {
+            node: NodeId(1),
+            fault,
+        }
+        .into(),
+    )
 }
 
 fn aimed(at: Aim, fault: Fault) -> Fault {
@@ -222,14 +232,23 @@ fn deposition(stream: &mut Stream) -> Fault {
     match stream.below(8) {
         0 | 1 => Fault::crash(0, down_ms),
         2 => Fault::power_loss(0, down_ms, survival(stream)),
-        3 => Fault::CleanStop { node: 0, down_ms },
-        4 => Fault::Pause { node: 0, for_ms },
+        3 => Fault::CleanStop {
+            node: NodeId(1),
+            down_ms,
+        },
+        4 => Fault::Pause {
+            node: NodeId(1),
+            for_ms,
+        },
         draw => {
             let listener = (draw == 5).then_some(CONTROL_PLANE);
-            let ways = [(Ends::Node(0), Ends::Nodes), (Ends::Nodes, Ends::Node(0))];
+            let ways = [
+                (Ends::Node(NodeId(1)), Ends::Nodes),
+                (Ends::Nodes, Ends::Node(NodeId(1))),
+            ];
             Fault::Together(
-                ways.map(|(from, to)| Fault::Cut {
-                    cut: Cut { from, to, listener },
+                ways.map(|(from, to)| Fault::NetworkPartition {
+                    blocked: NetworkPath { from, to, listener },
                     for_ms,
                 })
                 .into(),
@@ -254,41 +273,45 @@ pub fn with_unclean_elections(
     topic: &str,
     stream: &mut Stream,
 ) -> Scenario {
-    let place = scenario
-        .places()
-        .place(&topic_partition(topic, 0))
+    let partition_ref = scenario
+        .partition_table()
+        .partition_ref(&topic_partition(topic, 0))
         .expect("the topic is modelled")
         .0;
-    let leader = Aim::Leader { place };
+    let leader = Aim::Leader { partition_ref };
     let mut at = stream.within(1_000..=5_000);
     // Writes go on while the leader is alone.
     let (name, value) = ("min.insync.replicas".to_owned(), "1".to_owned());
     scenario = scenario.fault_at(
         0,
         Fault::Ordered {
-            order: Order::Configure { place, name, value },
+            order: Order::Configure {
+                partition_ref,
+                name,
+                value,
+            },
         },
     );
     while at < scenario.safety_ms {
         let epochs_ms: Vec<u64> = (0..stream.within(1..=3))
             .map(|_| stream.within(2_500..=7_000))
             .collect();
-        let cut = Cut {
+        let blocked = NetworkPath {
             from: Ends::Nodes,
             to: Ends::Nodes,
             listener: Some(DATA_PLANE),
         };
         scenario = scenario.fault_at(
             at,
-            Fault::Cut {
-                cut,
+            Fault::NetworkPartition {
+                blocked,
                 for_ms: epochs_ms.iter().sum(),
             },
         );
         for (nth, after_ms) in [(0, 0), (1, 1_000)] {
             scenario = scenario.fault_at(
                 at + after_ms,
-                aimed(Aim::Follower { place, nth }, Fault::crash(0, 1)),
+                aimed(Aim::Follower { partition_ref, nth }, Fault::crash(0, 1)),
             );
         }
         // The first leader's records then exist nowhere else.
@@ -297,7 +320,7 @@ pub fn with_unclean_elections(
         }
         for epoch_ms in epochs_ms {
             at += epoch_ms;
-            let order = Order::ElectUncleanly { place };
+            let order = Order::ElectUncleanly { partition_ref };
             scenario = scenario
                 .fault_at(at, aimed(leader, Fault::crash(0, 1_500)))
                 .fault_at(at + 500, Fault::Ordered { order });

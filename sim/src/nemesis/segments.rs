@@ -2,8 +2,8 @@
 
 use super::compaction::is_compacted;
 use crate::{
-    disk::Damage,
-    plan::{Fault, Glob},
+    disk::Corruption,
+    plan::{Fault, Glob, node_id},
     random::{Stream, Streams},
     scenario::Scenario,
 };
@@ -51,21 +51,33 @@ pub fn with_bad_segments(scenario: Scenario, seed: u64) -> Scenario {
         return with_flipped_field(scenario, stream);
     };
     let (node, at) = (
-        stream.index(scenario.brokers),
+        node_id(stream.index(scenario.brokers)),
         stream.within(5_000..=35_000),
     );
     if stream.one_in(3) {
-        let damage = *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove]);
-        return with_scrub(scenario, stream).fault_at(at, Fault::Corrupt { node, damage, file });
+        let corruption = *stream.pick(&[
+            Corruption::FlipBit,
+            Corruption::Truncate,
+            Corruption::Zero,
+            Corruption::Remove,
+        ]);
+        return with_scrub(scenario, stream).fault_at(
+            at,
+            Fault::Corrupt {
+                node,
+                corruption,
+                file,
+            },
+        );
     }
-    let fault = Fault::Damage {
+    let fault = Fault::CorruptOffline {
         node,
-        damage: *stream.pick(&[
-            Damage::FlipBit,
-            Damage::Cut,
-            Damage::Remove,
-            Damage::Remove,
-            Damage::Remove,
+        corruption: *stream.pick(&[
+            Corruption::FlipBit,
+            Corruption::Truncate,
+            Corruption::Remove,
+            Corruption::Remove,
+            Corruption::Remove,
         ]),
         file,
         down_ms: stream.magnitude(1..=2_000),
@@ -80,10 +92,10 @@ fn with_flipped_field(scenario: Scenario, stream: &mut Stream) -> Scenario {
         return scenario;
     }
     let (node, at) = (
-        stream.index(scenario.brokers),
+        node_id(stream.index(scenario.brokers)),
         stream.within(3_000..=scenario.safety_ms.max(3_000)),
     );
-    let damage = Damage::FlipField;
+    let corruption = Corruption::FlipField;
     let segments = if is_compacted(&scenario) {
         COMPACTED_SEGMENTS
     } else {
@@ -95,7 +107,7 @@ fn with_flipped_field(scenario: Scenario, stream: &mut Stream) -> Scenario {
                 at,
                 Fault::Corrupt {
                     node,
-                    damage,
+                    corruption,
                     file: Glob::new(segments),
                 },
             );
@@ -107,9 +119,9 @@ fn with_flipped_field(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let (file, down_ms) = (Glob::new(file), stream.magnitude(1..=2_000));
     scenario.fault_at(
         at,
-        Fault::Damage {
+        Fault::CorruptOffline {
             node,
-            damage,
+            corruption,
             file,
             down_ms,
             clean,

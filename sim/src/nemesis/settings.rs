@@ -39,8 +39,14 @@ pub fn with_setting_changes(mut scenario: Scenario, seed: u64) -> Scenario {
     targets.retain(|target| is_plain(&target.topic));
     for audit in audits {
         let at = stream.within(1..=scenario.safety_ms);
-        let place = stream.pick(&targets).place.0;
-        scenario = scenario.fault_at(at, Fault::Audit { audit, place });
+        let partition_ref = stream.pick(&targets).partition_ref.0;
+        scenario = scenario.fault_at(
+            at,
+            Fault::Audit {
+                audit,
+                partition_ref,
+            },
+        );
     }
     scenario
 }

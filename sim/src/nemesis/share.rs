@@ -28,11 +28,11 @@ pub fn with_share_group(mut scenario: Scenario, seed: u64) -> Scenario {
     for _ in 0..stream.within(2..=5) {
         let fault = if scenario.brokers > 1 {
             let data = stream.pick(&plan.data);
-            let place = stream
+            let partition_ref = stream
                 .pick(&[&plan.state, &plan.state, &plan.offsets, data, data])
-                .place
+                .partition_ref
                 .0;
-            aimed(Aim::Leader { place }, stream)
+            aimed(Aim::Leader { partition_ref }, stream)
         } else if stream.one_in(2) {
             crash(0, stream)
         } else {

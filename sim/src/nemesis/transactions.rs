@@ -25,11 +25,11 @@ pub fn with_transactions(mut scenario: Scenario, seed: u64) -> Scenario {
     let plan = scenario.loops().remove(0);
     for _ in 0..stream.within(2..=5) {
         let fault = if scenario.brokers > 1 {
-            let place = stream
+            let partition_ref = stream
                 .pick(&[&plan.state, &plan.state, &plan.offsets, plan.input()])
-                .place
+                .partition_ref
                 .0;
-            aimed(Aim::Leader { place }, stream)
+            aimed(Aim::Leader { partition_ref }, stream)
         } else if stream.one_in(2) {
             crash(0, stream)
         } else {

@@ -15,7 +15,7 @@ mod partitions;
 mod timing;
 
 pub use packet::{Arrival, End, LinkId, LinkProfile, Packet, Side, Stamp};
-pub use partitions::{Cut, Ends, Jam};
+pub use partitions::{Ends, Jam, NetworkPath};
 
 use partitions::PathFaults;
 
@@ -265,12 +265,12 @@ impl Network {
     }
 
     /// Partitions the network until `until`.
-    pub fn cut(&mut self, cut: Cut, until: SimTime) {
-        self.partitions.add(cut, until, ());
+    pub fn partition(&mut self, path: NetworkPath, until: SimTime) {
+        self.partitions.add(path, until, ());
     }
 
     /// Throttles and delays a path until `until`.
-    pub fn jam(&mut self, now: SimTime, path: Cut, until: SimTime, jam: Jam) {
+    pub fn jam(&mut self, now: SimTime, path: NetworkPath, until: SimTime, jam: Jam) {
         self.jams.expire(now);
         self.jams.add(path, until, jam);
     }
@@ -331,7 +331,7 @@ impl Network {
 
     /// Returns whether a network partition blocks traffic to one side of a connection.
     #[must_use]
-    pub fn is_cut(&self, now: SimTime, link: LinkId, to: Side) -> bool {
+    pub fn is_partitioned(&self, now: SimTime, link: LinkId, to: Side) -> bool {
         self.links.get(&link).is_some_and(|link| {
             let (from, to) = (link.ends[to.other().index()], link.ends[to.index()]);
             let mut partitions = self.partitions.on_way(now, (from, to), link.listener);
@@ -342,7 +342,7 @@ impl Network {
     /// Whether any fault blocks traffic to one side of a connection.
     fn is_stopped(&self, now: SimTime, link: LinkId, to: Side) -> bool {
         let is_stalled = |link: &TcpConnection| link.lanes[to.index()].stalled_until > now;
-        self.links.get(&link).is_some_and(is_stalled) || self.is_cut(now, link, to)
+        self.links.get(&link).is_some_and(is_stalled) || self.is_partitioned(now, link, to)
     }
 
     fn is_blocked(&self, now: SimTime, link: LinkId, to: Side) -> bool {

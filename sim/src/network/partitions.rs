@@ -3,13 +3,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::End;
-use crate::time::SimTime;
+use crate::{plan::node_index, time::SimTime};
+use seedlog_core::ids::NodeId;
 
 /// A set of network endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ends {
     /// One broker.
-    Node(usize),
+    Node(NodeId),
     /// The broker this many indexes after an aimed fault's target, wrapping around. It matches nothing in other faults.
     After(usize),
     /// All brokers.
@@ -24,7 +25,7 @@ impl Ends {
     const fn contain(self, end: End) -> bool {
         match (self, end) {
             (Self::All, _) | (Self::Clients, End::Client(_)) | (Self::Nodes, End::Node(_)) => true,
-            (Self::Node(node), End::Node(one)) => node == one,
+            (Self::Node(node), End::Node(one)) => node_index(node) == one,
             (Self::Node(_) | Self::Nodes, End::Client(_))
             | (Self::Clients, End::Node(_))
             | (Self::After(_), _) => false,
@@ -34,7 +35,7 @@ impl Ends {
 
 /// A one-way network partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cut {
+pub struct NetworkPath {
     /// The blocked senders.
     pub from: Ends,
     /// The receivers that they cannot reach.
@@ -43,7 +44,7 @@ pub struct Cut {
     pub listener: Option<u16>,
 }
 
-impl Cut {
+impl NetworkPath {
     pub(crate) const fn all_listeners(from: Ends, to: Ends) -> Self {
         Self {
             from,
@@ -64,15 +65,15 @@ pub struct Jam {
 
 /// The active network partitions or congestions, each with its end time.
 #[derive(Clone, Debug)]
-pub(super) struct PathFaults<T>(Vec<(Cut, SimTime, T)>);
+pub(super) struct PathFaults<T>(Vec<(NetworkPath, SimTime, T)>);
 
 impl<T> PathFaults<T> {
     pub(super) const fn new() -> Self {
         Self(Vec::new())
     }
 
-    pub(super) fn add(&mut self, cut: Cut, until: SimTime, what: T) {
-        self.0.push((cut, until, what));
+    pub(super) fn add(&mut self, blocked: NetworkPath, until: SimTime, what: T) {
+        self.0.push((blocked, until, what));
     }
 
     pub(super) fn expire(&mut self, now: SimTime) {
@@ -90,12 +91,12 @@ impl<T> PathFaults<T> {
         (from, to): (End, End),
         listener: u16,
     ) -> impl Iterator<Item = &T> {
-        let lies_between = move |(cut, until, _): &&(Cut, SimTime, T)| {
+        let lies_between = move |(blocked, until, _): &&(NetworkPath, SimTime, T)| {
             from != to
                 && *until > now
-                && cut.from.contain(from)
-                && cut.to.contain(to)
-                && cut.listener.is_none_or(|only| only == listener)
+                && blocked.from.contain(from)
+                && blocked.to.contain(to)
+                && blocked.listener.is_none_or(|only| only == listener)
         };
         self.0.iter().filter(lies_between).map(|(.., what)| what)
     }

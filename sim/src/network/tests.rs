@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::random::Streams;
+use seedlog_core::ids::NodeId;
 
 const BROKER: End = End::Node(0);
 const CLIENT: End = End::Client(0);
@@ -95,8 +96,8 @@ fn reset_drops_in_flight_data_and_notifies_both_ends() {
 
 const OTHER: End = End::Node(1);
 
-fn cut(from: Ends, to: Ends, listener: Option<u16>) -> Cut {
-    Cut { from, to, listener }
+fn blocked(from: Ends, to: Ends, listener: Option<u16>) -> NetworkPath {
+    NetworkPath { from, to, listener }
 }
 
 fn goes_through(network: &mut Network, now: SimTime, link: LinkId, to: Side) -> bool {
@@ -110,7 +111,10 @@ fn partition_blocks_one_direction_and_then_delivers_in_order() {
     let start = SimTime::START;
     let (link, _) = network.dial(start, BROKER, OTHER, 0);
     let until = SimTime::from_millis(500);
-    network.cut(cut(Ends::Node(0), Ends::Node(1), None), until);
+    network.partition(
+        blocked(Ends::Node(NodeId(1)), Ends::Node(NodeId(2)), None),
+        until,
+    );
     for byte in 0..3 {
         let sent = network.send(start, link, Side::Acceptor, frame(byte));
         assert!(sent.unwrap().1.is_none(), "nothing gets through");
@@ -135,7 +139,7 @@ fn partition_blocks_one_direction_and_then_delivers_in_order() {
 fn connect_waits_for_the_end_of_a_partition() {
     let mut network = network(1);
     let until = SimTime::from_millis(500);
-    network.cut(cut(Ends::All, Ends::Node(1), None), until);
+    network.partition(blocked(Ends::All, Ends::Node(NodeId(2)), None), until);
     let (link, knock) = network.dial(SimTime::START, BROKER, OTHER, 0);
     assert!(knock.is_none());
     let arrivals = network.release(until);
@@ -152,7 +156,10 @@ fn partition_of_one_listener_spares_the_others() {
     let data = network.dial(start, BROKER, OTHER, 0).0;
     let control = network.dial(start, OTHER, BROKER, 1).0;
     let until = SimTime::from_millis(500);
-    network.cut(cut(Ends::Node(0), Ends::Node(1), Some(1)), until);
+    network.partition(
+        blocked(Ends::Node(NodeId(1)), Ends::Node(NodeId(2)), Some(1)),
+        until,
+    );
     assert!(goes_through(&mut network, start, data, Side::Acceptor));
     assert!(!goes_through(&mut network, start, control, Side::Dialer));
     assert!(goes_through(&mut network, start, control, Side::Acceptor));
@@ -164,7 +171,10 @@ fn partition_from_clients_spares_the_nodes() {
     let start = SimTime::START;
     let client = network.dial(start, CLIENT, BROKER, 0).0;
     let peer = network.dial(start, OTHER, BROKER, 0).0;
-    network.cut(cut(Ends::Clients, Ends::All, None), SimTime::from_millis(9));
+    network.partition(
+        blocked(Ends::Clients, Ends::All, None),
+        SimTime::from_millis(9),
+    );
     assert!(!goes_through(&mut network, start, client, Side::Acceptor));
     assert!(goes_through(&mut network, start, client, Side::Dialer));
     assert!(goes_through(&mut network, start, peer, Side::Acceptor));
@@ -176,7 +186,7 @@ fn crash_is_unnoticed_until_the_partition_ends() {
     let start = SimTime::START;
     network.dial(start, CLIENT, BROKER, 0);
     let until = SimTime::from_millis(500);
-    network.cut(cut(Ends::Node(0), Ends::All, None), until);
+    network.partition(blocked(Ends::Node(NodeId(1)), Ends::All, None), until);
     assert!(network.lose(start, BROKER, false).is_empty());
     let arrivals = network.release(until);
     assert!(matches!(
@@ -197,7 +207,10 @@ fn heal_ends_partitions() {
     let mut network = network(1);
     let start = SimTime::START;
     let (link, _) = network.dial(start, BROKER, OTHER, 0);
-    network.cut(cut(Ends::All, Ends::All, None), SimTime::from_millis(9_000));
+    network.partition(
+        blocked(Ends::All, Ends::All, None),
+        SimTime::from_millis(9_000),
+    );
     assert!(!goes_through(&mut network, start, link, Side::Acceptor));
     network.heal();
     assert_eq!(network.release(SimTime::from_millis(5)).len(), 1);
@@ -245,7 +258,7 @@ fn jam_holds_up_one_direction_by_its_bandwidth() {
         by_ms: 50,
         bandwidth: 1,
     };
-    let path = cut(Ends::Node(1), Ends::Nodes, None);
+    let path = blocked(Ends::Node(NodeId(2)), Ends::Nodes, None);
     network.jam(start, path, SimTime::from_millis(10_000), jam);
     let mut arrival = |to| {
         let sent = network.send(start, link, to, frame(1)).unwrap();

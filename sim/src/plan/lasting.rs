@@ -1,5 +1,6 @@
 //! Faults that no healing ends.
 
+use seedlog_core::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// A condition that lasts to the end of the run. Clients write meanwhile, and must get what they would get from Kafka.
@@ -23,7 +24,7 @@ pub enum LastingFault {
     /// Some nodes restart with a wrong wall clock. Skipped unless they are a minority of all nodes.
     WrongClocks {
         /// The nodes.
-        nodes: Vec<usize>,
+        nodes: Vec<NodeId>,
         /// How far ahead, in milliseconds.
         off_ms: i64,
     },

@@ -2,17 +2,20 @@
 
 mod devices;
 mod lasting;
+mod migration;
+mod node_ids;
 mod operator;
 mod text;
 
 pub use crate::object_store::StoreFault;
 
-use seedlog_core::capacity::Capacity;
+use seedlog_core::{capacity::Capacity, ids::NodeId};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
     devices::{ClockFault, LinkFault, PlannedDiskFault},
     lasting::LastingFault,
+    node_ids::{node_id, node_index},
     operator::{Endpoint, LostObjects, OperatorFault, TieredRecovery},
     text::PlanError,
 };
@@ -25,9 +28,9 @@ pub use crate::{
     trigger::{Decisive, Moment, OpKind, Trigger},
 };
 use crate::{
-    disk::{Damage, Survival},
+    disk::{Corruption, Survival},
     group::MemberFault,
-    network::{Cut, Jam},
+    network::{Jam, NetworkPath},
 };
 
 /// All faults of a run.
@@ -46,20 +49,20 @@ pub struct PlannedFault {
     pub what: Fault,
 }
 
-/// A fault that the simulator can inject.
+/// A fault that the simulator can inject. Nodes have the ids 1 to n, as in the kit and in reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fault {
     /// The process dies; its page cache stays. It starts again after a while.
     Crash {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// How long it stays down, milliseconds.
         down_ms: u64,
     },
     /// The machine loses power.
     PowerLoss {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// How long it stays down, milliseconds.
         down_ms: u64,
         /// Which unsynced data survives.
@@ -75,14 +78,14 @@ pub enum Fault {
     /// The process freezes and later resumes, as with SIGSTOP.
     Pause {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// For how long, milliseconds.
         for_ms: u64,
     },
     /// The process is starved of CPU, so its inputs queue.
     Starve {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// How long it takes for each input, microseconds.
         by_us: u64,
         /// For how long, milliseconds.
@@ -91,28 +94,28 @@ pub enum Fault {
     /// Starts a node that the scenario held back.
     Join {
         /// The node.
-        node: usize,
+        node: NodeId,
     },
     /// The broker shuts down cleanly and restarts later.
     CleanStop {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// How long it stays down, milliseconds.
         down_ms: u64,
     },
     /// The node crashes and comes back with an empty disk.
     Wipe {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// How long it stays down, milliseconds.
         down_ms: u64,
     },
     /// The node stops, one of its files is corrupted, and it restarts.
-    Damage {
+    CorruptOffline {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// The kind of corruption.
-        damage: Damage,
+        corruption: Corruption,
         /// The files to draw from.
         file: Glob,
         /// How long it stays down, milliseconds.
@@ -123,21 +126,21 @@ pub enum Fault {
     /// A disk fault that waits for its operations.
     Disk {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// The kind of disk fault.
         fault: PlannedDiskFault,
     },
     /// A fault of a node's clocks.
     Clock {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// The kind of clock fault.
         fault: ClockFault,
     },
     /// A fault of a node's connections.
     Link {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// The kind of connection fault.
         fault: LinkFault,
     },
@@ -149,16 +152,16 @@ pub enum Fault {
         fault: Box<Self>,
     },
     /// A one-way network partition.
-    Cut {
+    NetworkPartition {
         /// The blocked path.
-        cut: Cut,
+        blocked: NetworkPath,
         /// For how long, milliseconds.
         for_ms: u64,
     },
     /// One-way congestion: traffic is throttled and delayed.
     Jam {
         /// The congested path.
-        path: Cut,
+        path: NetworkPath,
         /// Its delay and bandwidth.
         jam: Jam,
         /// For how long, milliseconds.
@@ -172,7 +175,7 @@ pub enum Fault {
     /// An admin client deletes and recreates a partition's topic.
     Recreate {
         /// The partition's index in the scenario, modulo the partition count.
-        place: usize,
+        partition_ref: usize,
         /// The time between deletion and creation, in milliseconds.
         pause_ms: u64,
     },
@@ -195,7 +198,7 @@ pub enum Fault {
         /// The script.
         audit: Audit,
         /// The index of the partition that it uses, if any, modulo their number.
-        place: usize,
+        partition_ref: usize,
     },
     /// Reduces the scenario before the run starts, whatever the trigger. Shrinking adds these.
     Limit {
@@ -207,14 +210,14 @@ pub enum Fault {
     /// Takes an atomic snapshot of the node's disk, including its page cache. It replaces the previous one.
     Snapshot {
         /// The node.
-        node: usize,
+        node: NodeId,
     },
     /// The node crashes and returns with the contents of its last [`Fault::Snapshot`].
     ///
     /// A voter whose whole disk is restored starts only when a majority of the voters has the metadata log without it.
     Restore {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// Restores one of the matching partition directories; `None` restores the whole disk.
         directory: Option<Glob>,
         /// The minimum downtime, in milliseconds.
@@ -223,19 +226,19 @@ pub enum Fault {
     /// The node crashes, if it runs, and never starts again. Skipped if the other voters are no majority.
     NeverReturn {
         /// The node.
-        node: usize,
+        node: NodeId,
     },
     /// All nodes crash, and a majority of the voters returns with empty disks. Meant for [`Trigger::End`].
     LoseMajority {
         /// The first of the consecutive voters that are wiped.
-        first: usize,
+        first: NodeId,
     },
     /// A file is corrupted or removed while the broker runs.
     Corrupt {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// The kind of corruption.
-        damage: Damage,
+        corruption: Corruption,
         /// The files to draw from.
         file: Glob,
     },
@@ -253,7 +256,7 @@ pub enum Fault {
     /// Up to three of each API's requests from this node to another are lost or delayed, lose their response or get an error.
     FailRequests {
         /// The sender.
-        node: usize,
+        node: NodeId,
         /// For how long, in milliseconds.
         for_ms: u64,
     },
@@ -292,7 +295,7 @@ pub enum Fault {
     /// The operator makes a node the only voter, and the others return with old or empty disks. Meant for [`Trigger::End`].
     ForceQuorum {
         /// The survivor.
-        node: usize,
+        node: NodeId,
     },
     /// The operator recovers or reconfigures a copy of a tiered cluster.
     Tiered(TieredRecovery),
@@ -322,12 +325,15 @@ pub(crate) const SNAPSHOT: &str = "snapshot";
 
 impl Fault {
     pub(crate) const fn crash(node: usize, down_ms: u64) -> Self {
-        Self::Crash { node, down_ms }
+        Self::Crash {
+            node: node_id(node),
+            down_ms,
+        }
     }
 
     pub(crate) const fn power_loss(node: usize, down_ms: u64, survival: Survival) -> Self {
         Self::PowerLoss {
-            node,
+            node: node_id(node),
             down_ms,
             survival,
         }
@@ -346,7 +352,7 @@ impl Fault {
             Self::Starve { .. } => "slow-cpu",
             Self::CleanStop { .. } => "clean-stop",
             Self::Wipe { .. } => "wipe",
-            Self::Damage { damage, .. } => damage.kind(),
+            Self::CorruptOffline { corruption, .. } => corruption.kind(),
             Self::Corrupt { .. } => "live-corruption",
             Self::Disk { fault, .. } => fault.kind(),
             Self::Clock { fault, .. } => match fault {
@@ -363,8 +369,8 @@ impl Fault {
                 LinkFault::Stall { .. } => "link-stall",
                 LinkFault::Slow { .. } => "link-slow",
             },
-            Self::Cut { cut, .. } if cut.listener.is_some() => "control-cut",
-            Self::Cut { .. } => "cut",
+            Self::NetworkPartition { blocked, .. } if blocked.listener.is_some() => "control-cut",
+            Self::NetworkPartition { .. } => "cut",
             Self::Jam { .. } => "jam",
             Self::Limit { .. } => "limit",
             Self::SmallLimits { .. } => "small-limits",
@@ -399,12 +405,12 @@ impl Fault {
         }
     }
 
-    /// Returns the node it concerns; all nodes if `None`.
+    /// Returns the index of the node that it concerns; all nodes if `None`.
     #[must_use]
     pub const fn node(&self) -> Option<usize> {
         match self {
             Self::PowerLossAll { .. }
-            | Self::Cut { .. }
+            | Self::NetworkPartition { .. }
             | Self::Jam { .. }
             | Self::Limit { .. }
             | Self::Aimed { .. }
@@ -438,7 +444,7 @@ impl Fault {
             | Self::Starve { node, .. }
             | Self::CleanStop { node, .. }
             | Self::Wipe { node, .. }
-            | Self::Damage { node, .. }
+            | Self::CorruptOffline { node, .. }
             | Self::Corrupt { node, .. }
             | Self::Disk { node, .. }
             | Self::Clock { node, .. }
@@ -447,7 +453,7 @@ impl Fault {
             | Self::NeverReturn { node }
             | Self::ForceQuorum { node }
             | Self::FailRequests { node, .. }
-            | Self::Link { node, .. } => Some(*node),
+            | Self::Link { node, .. } => Some(node_index(*node)),
         }
     }
 }
@@ -456,7 +462,10 @@ impl Plan {
     /// Returns the audits of the plan, each with its partition index.
     pub fn audits(&self) -> impl Iterator<Item = (Audit, usize)> {
         self.faults.iter().filter_map(|fault| match fault.what {
-            Fault::Audit { audit, place } => Some((audit, place)),
+            Fault::Audit {
+                audit,
+                partition_ref,
+            } => Some((audit, partition_ref)),
             _ => None,
         })
     }

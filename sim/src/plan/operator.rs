@@ -1,5 +1,7 @@
 //! Mistakes of the operator, which no failed machine explains.
 
+use super::node_index;
+use seedlog_core::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// A mistake that must cost no record.
@@ -9,21 +11,21 @@ pub enum OperatorFault {
     /// A node restarts with other static settings. The scenario's remain the operator's intent.
     Misconfigure {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// The names and values.
         properties: Vec<(String, String)>,
     },
     /// A node's wall clock is set, in place of any earlier jump beyond the tolerance.
     SetClock {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// How far ahead, in milliseconds; 0 corrects it.
         off_ms: i64,
     },
     /// A node restarts with an object store, until the faults end.
     UseStore {
         /// The node.
-        node: usize,
+        node: NodeId,
         /// Its store.
         store: Endpoint,
     },
@@ -36,7 +38,7 @@ pub enum OperatorFault {
     /// Starts the last backup as a second cluster, on a network of its own and on the same object store.
     StartCopy {
         /// Starts only this node, after `seedlog recover` has forced a quorum on it.
-        forced: Option<usize>,
+        forced: Option<NodeId>,
         /// For how long, in milliseconds.
         for_ms: u64,
     },
@@ -83,12 +85,12 @@ impl OperatorFault {
         match self {
             Self::Misconfigure { node, .. }
             | Self::SetClock { node, .. }
-            | Self::UseStore { node, .. } => Some(*node),
+            | Self::UseStore { node, .. } => Some(node_index(*node)),
             _ => None,
         }
     }
 
-    pub(crate) const fn move_to(&mut self, to: usize) {
+    pub(crate) const fn move_to(&mut self, to: NodeId) {
         if let Self::Misconfigure { node, .. }
         | Self::SetClock { node, .. }
         | Self::UseStore { node, .. } = self

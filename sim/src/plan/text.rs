@@ -1,6 +1,10 @@
 //! A plan as text, with one fault per line.
 
-use super::Plan;
+use super::{Plan, PlannedFault, migration};
+
+const VERSION_PREFIX: &str = "# version: ";
+/// A plan without the line of its version has version 1.
+const VERSION: &str = "2";
 
 impl Plan {
     /// Writes the plan as text that [`Plan::from_text`] reads.
@@ -9,8 +13,8 @@ impl Plan {
         let lines = self.faults.iter().map(|fault| {
             serde_json::to_string(fault).unwrap_or_else(|error| format!("\"{error}\""))
         });
-        let mut text = lines.collect::<Vec<_>>().join("\n");
-        text.push('\n');
+        let mut text = format!("{VERSION_PREFIX}{VERSION}\n");
+        lines.for_each(|line| text.extend([&line, "\n"]));
         text
     }
 
@@ -18,31 +22,52 @@ impl Plan {
     ///
     /// # Errors
     ///
-    /// Returns the invalid line.
+    /// Returns the invalid line, or the version if a later release wrote the plan.
     pub fn from_text(text: &str) -> Result<Self, PlanError> {
+        let parse = match text
+            .lines()
+            .find_map(|line| line.trim().strip_prefix(VERSION_PREFIX))
+        {
+            None => |text| {
+                serde_json::from_value(migration::from_version_1(serde_json::from_str(text)?))
+            },
+            Some(VERSION) => serde_json::from_str::<PlannedFault>,
+            Some(other) => return Err(PlanError::Version(other.to_owned())),
+        };
+
         let mut faults = Vec::new();
         for (line, text) in (1..).zip(text.lines()) {
             let text = text.trim();
             if text.is_empty() || text.starts_with('#') {
                 continue;
             }
-            let fault = serde_json::from_str(text).map_err(|source| PlanError { line, source })?;
+            let fault = parse(text).map_err(|source| PlanError::Line { line, source })?;
             faults.push(fault);
         }
         Ok(Self { faults })
     }
 }
 
-/// An invalid line in a plan.
+/// Why a text is no plan.
 #[derive(Debug, thiserror::Error)]
-#[error("line {line} of the plan is no fault: {source}")]
-pub struct PlanError {
-    line: usize,
-    source: serde_json::Error,
+pub enum PlanError {
+    /// A line is invalid.
+    #[error("line {line} of the plan is no fault: {source}")]
+    Line {
+        /// Its number, from 1.
+        line: usize,
+        /// What is wrong with it.
+        source: serde_json::Error,
+    },
+    /// The plan has an unknown version.
+    #[error("the plan has version {0:?}, and this release writes version {VERSION}")]
+    Version(String),
 }
 
 #[cfg(test)]
 mod tests {
+    use seedlog_core::ids::NodeId;
+
     use crate::{disk::Survival, plan::*};
 
     #[test]
@@ -55,7 +80,7 @@ mod tests {
                 },
                 PlannedFault {
                     when: Trigger::Storage {
-                        node: 0,
+                        node: NodeId(1),
                         kind: OpKind::Sync,
                         file: Glob::new("*.log"),
                         nth: 3,
@@ -66,7 +91,7 @@ mod tests {
             ],
         };
         let text = plan.to_text();
-        assert_eq!(text.lines().count(), 2);
+        assert_eq!(text.lines().count(), 3);
         let edited = format!("# by hand\n\n{text}");
         assert_eq!(Plan::from_text(&edited).unwrap(), plan);
         let error = Plan::from_text("{\"when\":1}").unwrap_err().to_string();

@@ -16,12 +16,12 @@ const MEMORY_RETURN_MS: u64 = 60_000;
 
 /// Repeats each kind of audit in the plan.
 pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
-    if failed(cluster) || !cluster.jury().ghost().is_whole() {
+    if failed(cluster) || !cluster.jury().model().is_whole() {
         return;
     }
     let audits: BTreeMap<_, _> = scenario.plan.audits().collect();
-    for (audit, place) in audits {
-        let auditor = cluster.audit(audit, place, true);
+    for (audit, partition_ref) in audits {
+        let auditor = cluster.audit(audit, partition_ref, true);
         let has_ended = |cluster: &Cluster| auditor.is_none_or(|it| cluster.is_idle(it));
         // Each attempt may wait for the difference between the clocks.
         let delay_ms = FINAL_ATTEMPTS * clock_budget::spread_ms(cluster);
@@ -48,12 +48,18 @@ mod tests {
     #[test]
     fn an_audit_that_outlasts_its_time_limit_fails_the_run() {
         // By default, retention is checked less often than the audit waits. Its attempts take over a minute together.
-        let (audit, place) = (Audit::Retention, 0);
-        for (drain_ms, is_cut_off) in [(3_000, true), (30_000, false)] {
+        let (audit, partition_ref) = (Audit::Retention, 0);
+        for (drain_ms, is_isolated) in [(3_000, true), (30_000, false)] {
             let mut scenario = Scenario::new("", "")
                 .topic("events", 1, FlushPolicy::Durable)
                 .lasting_ms(1_000)
-                .fault_at(100, Fault::Audit { audit, place });
+                .fault_at(
+                    100,
+                    Fault::Audit {
+                        audit,
+                        partition_ref,
+                    },
+                );
             scenario.drain_ms = drain_ms;
             let report = scenario.run_watched(1, &today(), &Watch::default());
             let [finding] = &report.findings.failed[..] else {
@@ -61,7 +67,7 @@ mod tests {
             };
             let text = finding.to_string();
             assert!(text.contains(COMPLETES), "{text}");
-            assert_eq!(text.contains("still running"), is_cut_off, "{text}");
+            assert_eq!(text.contains("still running"), is_isolated, "{text}");
         }
     }
 }

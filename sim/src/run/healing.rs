@@ -47,7 +47,7 @@ pub(super) fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<Strin
 
 /// An operation that is under way outlasts the heal, so its stall must end before it. A disk that hangs for good stays so.
 fn finish_disk_stalls(cluster: &mut Cluster) {
-    let (model, limit) = (cluster.jury().ghost(), cluster.now().plus_millis(SETTLE_MS));
+    let (model, limit) = (cluster.jury().model(), cluster.now().plus_millis(SETTLE_MS));
     let ends = (0..model.nodes()).filter_map(|node| model.health.of(node).disk.last_hung_until());
     if let Some(end) = ends
         .filter(|end| (cluster.now()..limit).contains(end))
@@ -64,7 +64,7 @@ fn calm(cluster: &mut Cluster, scenario: &Scenario) -> bool {
         it.all_ready() && (it.all_idle() || it.needs_lost_node())
     });
     if scenario.nodes() > 1 {
-        let model = cluster.jury().ghost();
+        let model = cluster.jury().model();
         let is_hung = (0..model.nodes())
             .any(|node| model.health.of(node).disk.last_hung_until() > Some(cluster.now()));
         let limit = cluster
@@ -80,7 +80,7 @@ fn calm(cluster: &mut Cluster, scenario: &Scenario) -> bool {
 }
 
 pub(super) fn converge(cluster: &mut Cluster) {
-    let work = |it: &Cluster| check_converged(it.jury().ghost());
+    let work = |it: &Cluster| check_converged(it.jury().model());
     if work(cluster).is_err() {
         wait(cluster, |it| work(it).is_ok(), work);
         // The brokers' file operations follow the last metadata change.
@@ -114,17 +114,17 @@ fn wait<T: PartialEq>(
 
 /// Whether faults beyond the budget keep a partition unavailable, so that its clients retry for ever.
 fn has_lost_a_partition(cluster: &Cluster) -> bool {
-    let model = cluster.jury().ghost();
+    let model = cluster.jury().model();
     model
-        .places()
+        .partition_table()
         .all()
-        .any(|it| model.is_damaged(it) && model.is_offline(it) || !model.can_go_on(it))
+        .any(|it| model.is_corrupted(it) && model.is_offline(it) || !model.can_go_on(it))
 }
 
 /// No orphan outlives a sweep.
 fn await_sweep(cluster: &mut Cluster) {
     let orphans = cluster.orphaned_objects();
-    if orphans.is_empty() || !cluster.all_ready() || !cluster.jury().ghost().is_whole() {
+    if orphans.is_empty() || !cluster.all_ready() || !cluster.jury().model().is_whole() {
         return;
     }
     let first = |it: &Cluster| orphans.iter().find(|key| it.has_object(key));
@@ -144,8 +144,8 @@ fn await_sweep(cluster: &mut Cluster) {
 
 /// A lost object is uploaded again.
 fn await_repair(cluster: &mut Cluster) {
-    let lost = |it: &Cluster| it.jury().ghost().first_lost_remote_offset();
-    if lost(cluster).is_none() || !cluster.all_ready() || !cluster.jury().ghost().is_whole() {
+    let lost = |it: &Cluster| it.jury().model().first_lost_remote_offset();
+    if lost(cluster).is_none() || !cluster.all_ready() || !cluster.jury().model().is_whole() {
         return;
     }
     wait(cluster, |it| lost(it).is_none(), lost);
@@ -154,8 +154,12 @@ fn await_repair(cluster: &mut Cluster) {
         cluster.audit(Audit::Takeover, 0, true);
         wait(cluster, |it| lost(it).is_none(), lost);
     }
-    if let Some((place, offset)) = lost(cluster).filter(|_| !failed(cluster)) {
-        let partition = cluster.jury().ghost().places().partition(place);
+    if let Some((partition_ref, offset)) = lost(cluster).filter(|_| !failed(cluster)) {
+        let partition = cluster
+            .jury()
+            .model()
+            .partition_table()
+            .partition(partition_ref);
         let seen = format!("no object has offset {offset} of {partition}");
         cluster.fail(remote_log::NAME, "a lost object is uploaded again", seen);
     }

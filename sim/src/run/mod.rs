@@ -164,7 +164,7 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
     capacities::take_filled();
     let seats = scenario.seats(release);
     let nodes = seats.iter().map(|(seat, _)| seat.id).collect();
-    let mut model = ReferenceModel::new(scenario.places(), &scenario.guarantees())
+    let mut model = ReferenceModel::new(scenario.partition_table(), &scenario.guarantees())
         .of_nodes(nodes, scenario.voters());
     model.voters = scenario.voter_nodes();
     let checkers = if watch.checkers {
@@ -208,13 +208,13 @@ fn set_up(cluster: &mut Cluster, scenario: &Scenario, streams: Streams) -> bool 
         .into_iter()
         .chain(unmodelled)
         .map(|(topic, _)| topic);
-    let places = scenario.places();
+    let partition_table = scenario.partition_table();
     let client = SetUp::new(
         scenario.brokers,
         topics.collect(),
-        places
+        partition_table
             .all()
-            .map(|place| Target::new(&places, place))
+            .map(|partition_ref| Target::new(&partition_table, partition_ref))
             .collect(),
         streams.stream("set-up"),
     );
@@ -355,22 +355,22 @@ fn drain(
 ) -> Option<String> {
     cluster.enter(Phase::Drain);
     scenario.start_final_scripts(cluster, streams);
-    let (places, guarantees) = (scenario.places(), scenario.guarantees());
+    let (partition_table, guarantees) = (scenario.partition_table(), scenario.guarantees());
     let mut readers = Vec::new();
     for target in targets {
-        let number = u64::try_from(target.place.0).unwrap_or(u64::MAX);
+        let number = u64::try_from(target.partition_ref.0).unwrap_or(u64::MAX);
         let stream = streams.numbered("drain", number);
         let reader = Drain::new(scenario.nodes(), target.clone(), stream);
-        readers.push((target.place, cluster.add_client(Box::new(reader))));
+        readers.push((target.partition_ref, cluster.add_client(Box::new(reader))));
     }
     let limit = cluster.now().plus_millis(scenario.drain_ms);
     let drained = cluster.run(limit, |cluster| {
-        readers.iter().all(|(place, reader)| {
-            let offline = cluster.offline_copies(places.partition(*place));
-            let guarantee = guarantees[place.0];
-            let model = cluster.jury().ghost();
-            let can_go_on = model.can_go_on(model.places().newest(*place));
-            let is_lost = offline + guarantee.min_isr > guarantee.copies || !can_go_on;
+        readers.iter().all(|(partition_ref, reader)| {
+            let offline = cluster.offline_replicas(partition_table.partition(*partition_ref));
+            let guarantee = guarantees[partition_ref.0];
+            let model = cluster.jury().model();
+            let can_go_on = model.can_go_on(model.partition_table().newest(*partition_ref));
+            let is_lost = offline + guarantee.min_isr > guarantee.replication_factor || !can_go_on;
             cluster.is_idle(*reader) || is_lost
         })
     });
@@ -397,7 +397,10 @@ fn close(
     for finding in &findings.failed {
         digest.bytes(finding.to_string().as_bytes());
     }
-    let names = Names::new(&scenario.seats(release), cluster.jury().ghost().places());
+    let names = Names::new(
+        &scenario.seats(release),
+        cluster.jury().model().partition_table(),
+    );
     let shown = (watch.always_shown || !findings.failed.is_empty()).then(|| cluster.trace());
     let (trace, fault_lane) = shown
         .map(|trace| {

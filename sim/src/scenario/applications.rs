@@ -11,7 +11,7 @@ use crate::{
     checker::ApplicationCheckers,
     cluster::Cluster,
     group::{self, Group, OFFSETS_PARTITIONS, OFFSETS_TOPIC},
-    history::{Acks, Place, Places},
+    history::{Acks, PartitionRef, PartitionTable},
     plan::{Aim, Cutover},
     random::Streams,
     share::DEAD_LETTER_TOPIC,
@@ -35,7 +35,7 @@ pub(crate) struct Applications {
     pub(super) link: Option<(Cutover, u64)>,
     /// The topics of applications under test. Their replicas are checked; their values mean nothing to the simulator.
     pub(crate) foreign_topics: Vec<(TopicPlan, FlushPolicy)>,
-    offsets_rule: Option<FlushPolicy>,
+    offsets_flush_policy: Option<FlushPolicy>,
 }
 
 impl Applications {
@@ -51,15 +51,15 @@ impl Applications {
         !self.has_producers() && !self.commits_offsets()
     }
 
-    pub(super) fn mark_foreign(&self, mut places: Places) -> Places {
-        places.foreign = self
+    pub(super) fn mark_foreign(&self, mut partition_table: PartitionTable) -> PartitionTable {
+        partition_table.foreign = self
             .foreign_topics
             .iter()
             .map(|(topic, _)| topic.name.clone())
             .chain(self.registry.map(|_| registry::TOPIC.to_owned()))
             .chain(self.has_dead_letters.then(|| DEAD_LETTER_TOPIC.to_owned()))
             .collect();
-        places
+        partition_table
     }
 
     /// Returns the broker properties that apply unless the scenario sets them.
@@ -134,8 +134,8 @@ impl Scenario {
 
     /// Sets the flush policy of `__consumer_offsets`; the default is durable.
     #[must_use]
-    pub const fn offsets_rule(mut self, policy: FlushPolicy) -> Self {
-        self.applications.offsets_rule = Some(policy);
+    pub const fn offsets_flush_policy(mut self, policy: FlushPolicy) -> Self {
+        self.applications.offsets_flush_policy = Some(policy);
         self
     }
 
@@ -143,19 +143,20 @@ impl Scenario {
     #[must_use]
     pub fn coordinator(&self, group: &str) -> Aim {
         Aim::Leader {
-            place: self.offsets_place(group).0,
+            partition_ref: self.offsets_partition(group).0,
         }
     }
 
     /// Returns the partitions that idempotent producers and groups use.
     pub(crate) fn application_targets(&self) -> Vec<Target> {
-        let places = self.places();
-        let used = places.of_applications();
-        used.map(|place| Target::new(&places, place)).collect()
+        let partition_table = self.partition_table();
+        let used = partition_table.of_applications();
+        used.map(|partition_ref| Target::new(&partition_table, partition_ref))
+            .collect()
     }
 
-    fn offsets_place(&self, group: &str) -> Place {
-        Place(self.targets().len() + group::offsets_partition(group))
+    fn offsets_partition(&self, group: &str) -> PartitionRef {
+        PartitionRef(self.targets().len() + group::offsets_partition(group))
     }
 
     /// Returns the topics to create. The internal topics and those of transactions are last; the reference model tracks them like any other.
@@ -177,7 +178,7 @@ impl Scenario {
         let factor = u8::try_from(self.brokers).unwrap_or(u8::MAX).min(3);
         let policy = self
             .applications
-            .offsets_rule
+            .offsets_flush_policy
             .unwrap_or(FlushPolicy::Durable);
         self.clone()
             .topic(OFFSETS_TOPIC, OFFSETS_PARTITIONS.into(), policy)
@@ -195,7 +196,7 @@ impl Scenario {
             .applications
             .groups
             .iter()
-            .map(|group| (group.id.clone(), self.offsets_place(&group.id)));
+            .map(|group| (group.id.clone(), self.offsets_partition(&group.id)));
         ApplicationCheckers::new(groups.collect())
             .with_loops(self.loops())
             .with_share_group(self.share_plan())

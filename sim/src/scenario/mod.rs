@@ -24,10 +24,10 @@ pub use crate::schemas::SchemasTopic;
 use crate::{
     budget::Budget,
     cluster::{Cluster, Surroundings},
-    history::{Acks, Place, Places},
+    history::{Acks, PartitionRef, PartitionTable},
     model::Guarantee,
     node::Release,
-    plan::{Fault, Plan, PlannedFault, Trigger},
+    plan::{Fault, Plan, PlannedFault, Trigger, node_id, node_index},
     random::Streams,
     report::Report,
     run,
@@ -155,8 +155,8 @@ impl Scenario {
 
     /// Sets a property of one broker, by Kafka's name.
     #[must_use]
-    pub fn property_of(mut self, node: usize, name: &str, value: &str) -> Self {
-        let own = self.own_properties.entry(node).or_default();
+    pub fn property_of(mut self, node: NodeId, name: &str, value: &str) -> Self {
+        let own = self.own_properties.entry(node_index(node)).or_default();
         own.insert(name.to_owned(), value.to_owned());
         self
     }
@@ -173,17 +173,17 @@ impl Scenario {
         self
     }
 
-    /// Adds a broker-only node at the next index. [`Fault::Join`] starts it.
+    /// Adds a broker-only node with the next id. [`Fault::Join`] starts it.
     #[must_use]
     pub fn late_broker(mut self) -> Self {
         self.late.push(None);
         self
     }
 
-    /// Adds a node at the next index with the config and `node.id` of `node`. [`Fault::Join`] starts it on an empty disk.
+    /// Adds a node with the config and `node.id` of `node`. [`Fault::Join`] with the next id starts it on an empty disk.
     #[must_use]
-    pub fn double_of(mut self, node: usize) -> Self {
-        self.late.push(Some(node));
+    pub fn double_of(mut self, node: NodeId) -> Self {
+        self.late.push(Some(node_index(node)));
         self
     }
 
@@ -382,9 +382,10 @@ impl Scenario {
     /// Returns the partitions, as clients name them.
     #[must_use]
     pub fn targets(&self) -> Vec<Target> {
-        let places = self.places();
-        let all = places.of_clients();
-        all.map(|place| Target::new(&places, place)).collect()
+        let partition_table = self.partition_table();
+        let all = partition_table.of_clients();
+        all.map(|partition_ref| Target::new(&partition_table, partition_ref))
+            .collect()
     }
 
     /// Returns the fault plan.
@@ -393,7 +394,7 @@ impl Scenario {
         &self.plan
     }
 
-    pub(crate) fn places(&self) -> Places {
+    pub(crate) fn partition_table(&self) -> PartitionTable {
         let topics = self.all_topics();
         let partitions = topics.iter().flat_map(|(topic, _)| {
             let name = TopicName::new(&topic.name);
@@ -404,23 +405,23 @@ impl Scenario {
         });
         let partitions: Vec<TopicPartition> = partitions.collect();
         let recreated = self.plan.faults.iter().filter_map(|it| match it.what {
-            Fault::Recreate { place, .. } => {
-                let topic = &partitions[place.checked_rem(partitions.len())?].topic;
+            Fault::Recreate { partition_ref, .. } => {
+                let topic = &partitions[partition_ref.checked_rem(partitions.len())?].topic;
                 partitions.iter().position(|it| it.topic == *topic)
             }
             _ => None,
         });
-        let first_recreated = recreated.min().map(Place);
-        let mut places = Places::new(partitions);
-        places.first_recreated = first_recreated;
-        self.applications.mark_foreign(places)
+        let first_recreated = recreated.min().map(PartitionRef);
+        let mut partition_table = PartitionTable::new(partitions);
+        partition_table.first_recreated = first_recreated;
+        self.applications.mark_foreign(partition_table)
     }
 
     pub(crate) fn guarantees(&self) -> Vec<Guarantee> {
         let of_topic = |(topic, policy): &(TopicPlan, FlushPolicy)| {
             let guarantee = Guarantee {
                 durable: *policy == FlushPolicy::Durable,
-                copies: usize::try_from(topic.replication_factor).unwrap_or(1),
+                replication_factor: usize::try_from(topic.replication_factor).unwrap_or(1),
                 min_isr: topic.min_isr,
                 unclean: topic.configs.iter().any(|(name, value)| {
                     name == "unclean.leader.election.enable" && value == "true"
@@ -449,10 +450,6 @@ const SASL_PORT: u16 = 9094;
 pub const DATA_PLANE: u16 = 0;
 /// The index of the controller listener, for partitioning the control plane.
 pub const CONTROL_PLANE: u16 = 1;
-
-fn node_id(node: usize) -> NodeId {
-    NodeId(i32::try_from(node).unwrap_or(i32::MAX).saturating_add(1))
-}
 
 fn host_name(node: usize) -> String {
     format!("node-{node}")

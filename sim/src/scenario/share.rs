@@ -58,7 +58,10 @@ impl Scenario {
     pub fn dead_letter_leader(&self) -> Aim {
         let target = self.share_plan().and_then(|plan| plan.dead_letters);
         Aim::Leader {
-            place: target.expect("the scenario has dead letters").place.0,
+            partition_ref: target
+                .expect("the scenario has dead letters")
+                .partition_ref
+                .0,
         }
     }
 
@@ -71,7 +74,7 @@ impl Scenario {
     pub fn share_coordinator(&self) -> Aim {
         let plan = self.share_plan().expect("the scenario has a share group");
         Aim::Leader {
-            place: plan.state.place.0,
+            partition_ref: plan.state.partition_ref.0,
         }
     }
 
@@ -94,9 +97,11 @@ impl Scenario {
 
     pub(crate) fn share_plan(&self) -> Option<SharePlan> {
         let (_, delivery_limit) = self.applications.share_group?;
-        let places = self.places();
+        let partition_table = self.partition_table();
         let targets = |topic: &'static str| {
-            let all = places.all().map(|place| Target::new(&places, place));
+            let all = partition_table
+                .all()
+                .map(|partition_ref| Target::new(&partition_table, partition_ref));
             all.filter(move |target| target.topic == topic)
         };
         Some(SharePlan {
@@ -111,7 +116,7 @@ impl Scenario {
                 .collect(),
             transactions: targets(transaction::STATE_TOPIC)
                 .next()
-                .map(|target| target.place),
+                .map(|target| target.partition_ref),
             dead_letters: targets(DEAD_LETTER_TOPIC).next(),
         })
     }

@@ -34,7 +34,7 @@ impl Scenario {
     #[must_use]
     pub fn transaction_coordinator(&self) -> Aim {
         Aim::Leader {
-            place: self.loops()[0].state.place.0,
+            partition_ref: self.loops()[0].state.partition_ref.0,
         }
     }
 
@@ -55,11 +55,11 @@ impl Scenario {
     }
 
     pub(crate) fn loops(&self) -> Vec<LoopPlan> {
-        let places = self.places();
+        let partition_table = self.partition_table();
         let targets = |topic: &str| -> Vec<Target> {
-            places
+            partition_table
                 .all()
-                .map(|place| Target::new(&places, place))
+                .map(|partition_ref| Target::new(&partition_table, partition_ref))
                 .filter(|target| target.topic == topic)
                 .collect()
         };

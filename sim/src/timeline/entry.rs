@@ -97,13 +97,13 @@ impl Entry {
                 .unwrap_or_else(|| other_event(event, names))
                 .by_broker(*node, names),
             Item::What(What::Note(client, seen)) => note(seen, names).by_client(*client),
-            Item::What(What::Read(client, place, from, count, high_watermark)) => Self::new(
+            Item::What(What::Read(client, partition_ref, from, count, high_watermark)) => Self::new(
                 Kind::Detail,
                 format!(
                     "fetched {count} records from offset {from}, high watermark {high_watermark}"
                 ),
             )
-            .on(names.partition(*place))
+            .on(names.partition(*partition_ref))
             .by_client(*client),
         };
         Self {
@@ -203,7 +203,7 @@ fn replication_event(event: &Event) -> Option<Entry> {
             let text = format!("proposes ISR {} -> {}", list(from), list(to));
             (Kind::Isr, partition, text)
         }
-        Event::IsrRefused {
+        Event::IsrRejected {
             partition, error, ..
         } => (
             Kind::Isr,
@@ -229,7 +229,7 @@ fn log_event(event: &Event) -> Option<Entry> {
             let verb = if *recovered { "recovered" } else { "opened" };
             (partition, format!("{verb} the log, offsets {start}..{end}"))
         }
-        Event::TailCut {
+        Event::TailTruncated {
             partition,
             bytes,
             end,
@@ -332,8 +332,8 @@ fn other_event(event: &Event, names: &Names) -> Entry {
         | Event::ConnectionRefused { .. } => Entry::new(Kind::Detail, names.describe(event)),
         _ => {
             let text = names.describe(event);
-            let partition =
-                super::focus::named_partition(&text, names).map(|place| names.partition(place));
+            let partition = super::focus::named_partition(&text, names)
+                .map(|partition_ref| names.partition(partition_ref));
             Entry {
                 partition,
                 ..Entry::new(Kind::Log, text)
@@ -346,7 +346,7 @@ fn note(note: &Note, names: &Names) -> Entry {
     let text = match note {
         Note::Invoked {
             write,
-            place,
+            partition_ref,
             acks,
             values,
             ..
@@ -357,9 +357,9 @@ fn note(note: &Note, names: &Names) -> Entry {
                 values.count,
                 acks.wire()
             );
-            return Entry::new(Kind::Detail, text).on(names.partition(place.0));
+            return Entry::new(Kind::Detail, text).on(names.partition(partition_ref.0));
         }
-        Note::Answered { write, outcome } => {
+        Note::Responded { write, outcome } => {
             let outcome = match outcome {
                 Outcome::Ok(acked) => format!("acknowledged at offset {}", acked.base),
                 Outcome::Failed(code) => format!("rejected with {}", error(*code)),
@@ -404,16 +404,18 @@ fn observation(seen: &Observation, names: &Names) -> Entry {
         return Entry::new(Kind::Detail, names.describe(seen));
     };
     let listed = |offsets: &Offsets| {
-        list(
-            offsets
-                .iter()
-                .map(|(place, offset)| format!("{}@{offset}", names.partition(place.0))),
-        )
+        list(offsets.iter().map(|(partition_ref, offset)| {
+            format!("{}@{offset}", names.partition(partition_ref.0))
+        }))
     };
     let text = match seen {
-        GroupObservation::Owns { places, .. } => format!(
+        GroupObservation::Owns { partition_refs, .. } => format!(
             "owns {}",
-            list(places.iter().map(|place| names.partition(place.0)))
+            list(
+                partition_refs
+                    .iter()
+                    .map(|partition_ref| names.partition(partition_ref.0))
+            )
         ),
         GroupObservation::Committed { offsets, .. } => format!("committed {}", listed(offsets)),
         GroupObservation::Fetched { offsets, .. } => {

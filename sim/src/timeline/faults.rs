@@ -8,10 +8,10 @@ use super::{
 };
 use crate::{
     checker::NodeChange,
-    disk::Damage,
+    disk::Corruption,
     group::MemberFault,
-    network::{Cut, Ends},
-    plan::{ClockFault, Fault, LinkFault, OperatorFault, Order, PlannedDiskFault},
+    network::{Ends, NetworkPath},
+    plan::{ClockFault, Fault, LinkFault, OperatorFault, Order, PlannedDiskFault, node_index},
     scenario::DATA_PLANE,
     time::SimTime,
     trace::Injected,
@@ -53,10 +53,10 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
         return entry.by_broker(node, names);
     }
     let actor = match fault {
-        Fault::Cut { cut, .. } | Fault::Jam { path: cut, .. } => {
-            for end in [cut.from, cut.to] {
+        Fault::NetworkPartition { blocked, .. } | Fault::Jam { path: blocked, .. } => {
+            for end in [blocked.from, blocked.to] {
                 if let Ends::Node(node) = end {
-                    entry.nodes.push(node);
+                    entry.nodes.push(node_index(node));
                 }
             }
             "network"
@@ -66,7 +66,7 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
             "cluster"
         }
         Fault::Ordered { order } => {
-            entry.partition = Some(names.partition(order.place()));
+            entry.partition = Some(names.partition(order.partition_ref()));
             "operator"
         }
         Fault::Recreate { .. } | Fault::Operator(_) => "operator",
@@ -107,18 +107,25 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
             ("outage; a majority of the voters is wiped".to_owned(), None)
         }
         Fault::Join { .. } => ("joins the cluster".to_owned(), None),
-        Fault::Damage {
-            damage,
+        Fault::CorruptOffline {
+            corruption,
             file,
             down_ms,
             ..
-        } => lasting(format!("{} {file}, down", corruption(*damage)), down_ms),
-        Fault::Corrupt { damage, file, .. } => (format!("{} {file}", corruption(*damage)), None),
+        } => lasting(
+            format!("{} {file}, down", describe_corruption(*corruption)),
+            down_ms,
+        ),
+        Fault::Corrupt {
+            corruption, file, ..
+        } => (format!("{} {file}", describe_corruption(*corruption)), None),
         Fault::Disk { fault, .. } => disk(fault),
         Fault::Clock { fault, .. } => clock(fault),
         Fault::Link { fault, .. } => link(fault),
         Fault::Member { fault, .. } => member(fault),
-        Fault::Cut { cut, for_ms } => lasting(format!("partition {}", route(cut, names)), for_ms),
+        Fault::NetworkPartition { blocked, for_ms } => {
+            lasting(format!("partition {}", route(blocked, names)), for_ms)
+        }
         Fault::Jam { path, for_ms, .. } => {
             lasting(format!("congestion {}", route(path, names)), for_ms)
         }
@@ -127,8 +134,14 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
             Order::ElectUncleanly { .. } => ("unclean leader election".to_owned(), None),
             Order::Configure { name, value, .. } => (format!("sets {name}={value}"), None),
         },
-        Fault::Recreate { place, pause_ms } => lasting(
-            format!("recreates the topic of {}, absent", names.partition(*place)),
+        Fault::Recreate {
+            partition_ref,
+            pause_ms,
+        } => lasting(
+            format!(
+                "recreates the topic of {}, absent",
+                names.partition(*partition_ref)
+            ),
             pause_ms,
         ),
         Fault::FailRequests { for_ms, .. } => lasting("some requests fail", for_ms),
@@ -151,29 +164,29 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
     }
 }
 
-fn route(cut: &Cut, names: &Names) -> String {
+fn route(blocked: &NetworkPath, names: &Names) -> String {
     let name = |ends| match ends {
-        Ends::Node(node) => format!("broker {}", names.broker(node)),
+        Ends::Node(node) => format!("broker {}", names.broker(node_index(node))),
         Ends::After(_) => "another broker".to_owned(),
         Ends::Nodes => "brokers".to_owned(),
         Ends::Clients => "clients".to_owned(),
         Ends::All => "all".to_owned(),
     };
-    let listener = match cut.listener {
+    let listener = match blocked.listener {
         None => "",
         Some(DATA_PLANE) => " (broker listener)",
         Some(_) => " (controller listener)",
     };
-    format!("{} -> {}{listener}", name(cut.from), name(cut.to))
+    format!("{} -> {}{listener}", name(blocked.from), name(blocked.to))
 }
 
-const fn corruption(damage: Damage) -> &'static str {
-    match damage {
-        Damage::FlipBit | Damage::FlipField => "bit flip in",
-        Damage::Cut => "truncation of",
-        Damage::Zero => "zeroed bytes in",
-        Damage::Remove => "removal of",
-        Damage::RemoveDirectory => "removal of the directory of",
+const fn describe_corruption(corruption: Corruption) -> &'static str {
+    match corruption {
+        Corruption::FlipBit | Corruption::FlipField => "bit flip in",
+        Corruption::Truncate => "truncation of",
+        Corruption::Zero => "zeroed bytes in",
+        Corruption::Remove => "removal of",
+        Corruption::RemoveDirectory => "removal of the directory of",
     }
 }
 
@@ -265,13 +278,13 @@ pub(crate) fn describe_change(change: &NodeChange<'_>) -> String {
             "lost power; unsynced changes lost: {} files, {} directory entries",
             loss.files, loss.entries
         ),
-        NodeChange::StopAsked => "shutting down".to_owned(),
+        NodeChange::StopRequested => "shutting down".to_owned(),
         NodeChange::LostDirty { .. } => "a failed fsync dropped dirty pages".to_owned(),
         NodeChange::Stopped => "stopped".to_owned(),
         NodeChange::StopOverdue => "killed: shutdown timed out".to_owned(),
         NodeChange::GaveUp(message) => format!("exited: {message}"),
         NodeChange::Panicked(message) => format!("panicked: {message}"),
-        NodeChange::Damaged(done) => format!("{} corrupted at byte {}", done.path, done.at),
+        NodeChange::Corrupted(done) => format!("{} corrupted at byte {}", done.path, done.at),
         NodeChange::Wiped => "disk replaced by an empty one".to_owned(),
         NodeChange::Lied => "the disk acknowledged an operation that it dropped".to_owned(),
         NodeChange::Restored { .. } => "disk restored from a snapshot".to_owned(),

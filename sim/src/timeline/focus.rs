@@ -23,7 +23,7 @@ const EVENTS_SHOWN: usize = 24;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Focus {
     pub(super) nodes: BTreeSet<usize>,
-    pub(super) place: Option<usize>,
+    pub(super) partition_ref: Option<usize>,
     pub(super) offset: Option<i64>,
     pub(super) write: Option<u64>,
     pub(super) is_group: bool,
@@ -33,21 +33,21 @@ pub(super) struct Focus {
 
 impl Focus {
     pub(super) fn of(finding: &Finding, offset: Option<i64>, names: &Names) -> Self {
-        let text = names.translate(&format!("{}; {}", finding.seen, finding.promised));
+        let text = names.translate(&format!("{}; {}", finding.seen, finding.guarantee));
         let is_named = |node: &usize| {
             numbers_after::<i32>(&text, "broker ").any(|id| id == names.brokers[*node].0)
         };
-        let place = named_partition(&text, names);
+        let partition_ref = named_partition(&text, names);
         let is_group = text.starts_with("group ");
         let write = numbers_after(&text, "write ").next();
         Self {
             nodes: (0..names.brokers.len()).filter(is_named).collect(),
-            place,
+            partition_ref,
             offset,
             write,
             is_group,
             is_transaction: text.contains("transaction") || text.contains("read_committed"),
-            is_metadata: place.is_none()
+            is_metadata: partition_ref.is_none()
                 && ["metadata", "quorum", "epoch", "snapshot"]
                     .iter()
                     .any(|word| text.contains(word)),
@@ -55,7 +55,9 @@ impl Focus {
     }
 
     pub(super) fn partition(&self, names: &Names) -> Option<String> {
-        let named = self.place.map(|place| names.partition(place));
+        let named = self
+            .partition_ref
+            .map(|partition_ref| names.partition(partition_ref));
         named.or_else(|| self.is_metadata.then(|| METADATA.to_owned()))
     }
 
@@ -74,7 +76,7 @@ impl Focus {
                 Fault::PowerLoss { .. }
                 | Fault::PowerLossAll { .. }
                 | Fault::Wipe { .. }
-                | Fault::Damage { .. }
+                | Fault::CorruptOffline { .. }
                 | Fault::Recreate { .. } => 40,
                 Fault::Crash { .. } | Fault::CleanStop { .. } | Fault::Disk { .. } => 20,
                 Fault::Member { .. } if self.is_group => 20,

@@ -40,7 +40,7 @@ impl Timeline {
         let replicas = trace.replicas().clone();
         if let Some(finding) = finding {
             record::identify(&mut focus, &lines);
-            let (stored, lost_at) = (replicas.0.get(&focus.place).zip(focus.offset))
+            let (stored, lost_at) = (replicas.0.get(&focus.partition_ref).zip(focus.offset))
                 .map(|(history, offset)| record::on_replicas(history, offset, names))
                 .unwrap_or_default();
             // The final read finds a loss long after its cause.

@@ -5,7 +5,7 @@ use std::fmt;
 use seedlog_core::{ids::NodeId, protocol::ErrorCode};
 
 use crate::{
-    history::{Place, Places},
+    history::{PartitionRef, PartitionTable},
     node::{Release, Seat},
 };
 
@@ -20,11 +20,15 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    pub(crate) fn new(seats: &[(Seat, Release)], places: &Places) -> Self {
+    pub(crate) fn new(seats: &[(Seat, Release)], partition_table: &PartitionTable) -> Self {
         Self {
             brokers: seats.iter().map(|(seat, _)| seat.id).collect(),
-            partitions: (0..places.len())
-                .map(|place| places.partition(Place(place)).to_string())
+            partitions: (0..partition_table.len())
+                .map(|partition_ref| {
+                    partition_table
+                        .partition(PartitionRef(partition_ref))
+                        .to_string()
+                })
                 .collect(),
         }
     }
@@ -38,10 +42,10 @@ impl Names {
     }
 
     /// Wraps around, as partition indexes in a plan do.
-    pub(super) fn partition(&self, place: usize) -> String {
-        match place.checked_rem(self.partitions.len()) {
-            Some(place) => self.partitions[place].clone(),
-            None => format!("partition #{place}"),
+    pub(super) fn partition(&self, partition_ref: usize) -> String {
+        match partition_ref.checked_rem(self.partitions.len()) {
+            Some(partition_ref) => self.partitions[partition_ref].clone(),
+            None => format!("partition #{partition_ref}"),
         }
     }
 
@@ -50,7 +54,7 @@ impl Names {
         self.translate(&format!("{value:?}"))
     }
 
-    /// Rewrites `node 0`, `place 0` and `Debug` syntax in a checker's text. Quoted text is left alone.
+    /// Rewrites `node 0`, `partition_ref 0` and `Debug` syntax in a checker's text. Quoted text is left alone.
     pub(crate) fn translate(&self, mut text: &str) -> String {
         let mut out = String::new();
         while let Some(first) = text.chars().next() {
@@ -80,7 +84,7 @@ impl Names {
         let index = digits.parse().ok()?;
         match word {
             "node" => Some((format!("broker {}", self.broker(index)), rest)),
-            "place" => Some((self.partition(index), rest)),
+            "partition_ref" => Some((self.partition(index), rest)),
             _ => None,
         }
     }
@@ -97,7 +101,7 @@ impl Names {
         let (inner, rest) = bracketed(rest.trim_start())?;
         let text = match word {
             "Some" | "NodeId" | "Epoch" | "Uuid" | "Glob" | "WriteId" => self.translate(inner),
-            "Place" => self.partition(inner.parse().ok()?),
+            "PartitionRef" => self.partition(inner.parse().ok()?),
             "ValueId" => format!("v{inner}"),
             "Instant" | "SimTime" => format!("{:.6}s", inner.parse::<f64>().ok()? / 1e9),
             "TopicPartition" => inner
@@ -183,9 +187,12 @@ mod tests {
             partitions: vec!["a-0".to_owned(), "b-7".to_owned()],
         };
         for (text, expected) in [
-            ("node 0 leads place 1", "broker 1 leads b-7"),
+            ("node 0 leads partition_ref 1", "broker 1 leads b-7"),
             ("node Some(1), node 2", "broker 2, broker 1 (duplicate)"),
-            ("[(Place(0), Some(ValueId(4)))] None", "[(a-0, v4)] none"),
+            (
+                "[(PartitionRef(0), Some(ValueId(4)))] None",
+                "[(a-0, v4)] none",
+            ),
             (
                 r#"IsrChange { of: TopicPartition { topic: "a", partition: 3 }, to: [NodeId(2)], why: "}" }"#,
                 r#"isr change (of: a-3, to: [2], why: "}")"#,

@@ -25,18 +25,18 @@ pub(super) fn identify(focus: &mut Focus, lines: &[&Line]) {
         match **note {
             Note::Invoked {
                 write,
-                place,
+                partition_ref,
                 values,
                 ..
             } => {
                 if named == Some(write.0) {
-                    focus.place = Some(place.0);
+                    focus.partition_ref = Some(partition_ref.0);
                 }
-                if focus.place == Some(place.0) {
+                if focus.partition_ref == Some(partition_ref.0) {
                     writes.insert(write, i64::from(values.count));
                 }
             }
-            Note::Answered {
+            Note::Responded {
                 write,
                 outcome: Outcome::Ok(acked),
             } => {
@@ -52,7 +52,7 @@ pub(super) fn identify(focus: &mut Focus, lines: &[&Line]) {
             _ => {}
         }
     }
-    if focus.place.is_none() {
+    if focus.partition_ref.is_none() {
         focus.offset = None;
     }
 }
@@ -66,12 +66,14 @@ pub(super) fn mark_clients(focus: &Focus, names: &Names, lines: &[&Line], entrie
                 Note::Invoked { write, .. } if focus.write == Some(write.0) => {
                     request = Some(entry)
                 }
-                Note::Answered { write, .. } if focus.write == Some(write.0) => {
+                Note::Responded { write, .. } if focus.write == Some(write.0) => {
                     response = Some(entry)
                 }
                 _ => {}
             },
-            Item::What(What::Read(_, place, from, count, _)) if focus.place == Some(*place) => {
+            Item::What(What::Read(_, partition_ref, from, count, _))
+                if focus.partition_ref == Some(*partition_ref) =>
+            {
                 let index = focus
                     .offset
                     .and_then(|offset| usize::try_from(offset - from).ok());

@@ -65,8 +65,10 @@ impl Replicas {
             self.0.entry(None).or_default().push(moment, node, state);
         }
         for replica in &probe.partitions {
-            let Some(place) = replica.place else { continue };
-            let history = self.0.entry(Some(place.0)).or_default();
+            let Some(partition_ref) = replica.partition_ref else {
+                continue;
+            };
+            let history = self.0.entry(Some(partition_ref.0)).or_default();
             let state = State {
                 role: if replica.offline {
                     Role::Offline

@@ -56,15 +56,22 @@ impl AdminCommand {
             },
             RouterEvent::Lost(()) => Ok(UNKNOWN),
         };
-        let (place, order) = (self.router.target(0).place, self.order.clone());
+        let (partition_ref, order) = (self.router.target(0).partition_ref, self.order.clone());
         match read {
             Ok(0) => {
-                self.note(Note::Obeyed { place, order });
+                self.note(Note::Obeyed {
+                    partition_ref,
+                    order,
+                });
                 self.is_done = true;
             }
             Ok(code) => {
                 if DECIDED.contains(&code) {
-                    self.note(Note::Declined { place, order, code });
+                    self.note(Note::Declined {
+                        partition_ref,
+                        order,
+                        code,
+                    });
                 }
                 // Retry transient errors, such as a replica outside the ISR or a missing controller.
                 self.is_done = code != UNKNOWN && !is_retriable(code);
@@ -94,8 +101,11 @@ impl AdminCommand {
             return;
         };
         let (versions, target) = (self.versions, self.router.target(0).clone());
-        let (place, order) = (target.place, self.order.clone());
-        self.note(Note::Ordered { place, order });
+        let (partition_ref, order) = (target.partition_ref, self.order.clone());
+        self.note(Note::Ordered {
+            partition_ref,
+            order,
+        });
         self.router
             .send(now, node, LIMIT_MS, Some(()), |id| match &self.order {
                 Order::ElectPreferred { .. } => versions.elect(id, &target, false),

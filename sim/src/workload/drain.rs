@@ -30,9 +30,9 @@ pub struct Drain {
 
 #[derive(Clone, Copy, Debug)]
 enum Job {
-    Start { asked: u64 },
-    End { asked: u64 },
-    Fetch { asked: u64 },
+    Start { requested: u64 },
+    End { requested: u64 },
+    Fetch { requested: u64 },
 }
 
 impl Drain {
@@ -43,7 +43,7 @@ impl Drain {
         let targets = vec![target.clone()];
         Self {
             versions,
-            router: Router::new(nodes, target.place.0, targets, versions, stream),
+            router: Router::new(nodes, target.partition_ref.0, targets, versions, stream),
             target,
             start: None,
             end: None,
@@ -56,22 +56,22 @@ impl Drain {
 
     fn on_response(&mut self, now: Now, job: Job, bytes: &bytes::Bytes) -> Result<(), String> {
         match job {
-            Job::Start { asked } => match self.versions.listed(bytes, &self.target)? {
+            Job::Start { requested } => match self.versions.listed(bytes, &self.target)? {
                 Ok(start) => {
                     self.start = Some(start);
                     self.position = start;
-                    self.bounds(asked);
+                    self.bounds(requested);
                 }
                 Err(code) => self.rejected(now, code),
             },
-            Job::End { asked } => match self.versions.listed(bytes, &self.target)? {
+            Job::End { requested } => match self.versions.listed(bytes, &self.target)? {
                 Ok(end) => {
                     self.end = Some(end);
-                    self.bounds(asked);
+                    self.bounds(requested);
                 }
                 Err(code) => self.rejected(now, code),
             },
-            Job::Fetch { asked } => {
+            Job::Fetch { requested } => {
                 let read = self.versions.fetched(bytes, &self.target)?;
                 if read.code != 0 {
                     self.start = None;
@@ -84,12 +84,12 @@ impl Drain {
                 records.retain(|record| record.offset >= from);
                 self.position = next_position(&read.records).max(from);
                 self.note(Note::Polled {
-                    place: self.target.place,
+                    partition_ref: self.target.partition_ref,
                     from,
                     records,
                     high_watermark: read.high_watermark,
                     log_start: read.log_start,
-                    asked,
+                    requested,
                 });
             }
         }
@@ -102,12 +102,12 @@ impl Drain {
         self.router.note_on(topic_id, note);
     }
 
-    fn bounds(&mut self, asked: u64) {
+    fn bounds(&mut self, requested: u64) {
         self.note(Note::Bounds {
-            place: self.target.place,
+            partition_ref: self.target.partition_ref,
             start: self.start,
             end: self.end,
-            asked,
+            requested,
         });
     }
 
@@ -115,7 +115,7 @@ impl Drain {
         self.rejections += 1;
         if self.rejections.is_multiple_of(REJECTIONS_NOTED) {
             self.note(Note::Unreadable {
-                place: self.target.place,
+                partition_ref: self.target.partition_ref,
                 code,
             });
         }
@@ -134,20 +134,20 @@ impl Drain {
         if self.done || !self.is_free() || self.next_at > now.instant {
             return;
         }
-        let asked = now.instant.as_nanos();
+        let requested = now.instant.as_nanos();
         let job = match (self.start, self.end) {
-            (None, _) => Job::Start { asked },
-            (Some(_), None) => Job::End { asked },
+            (None, _) => Job::Start { requested },
+            (Some(_), None) => Job::End { requested },
             (Some(start), Some(end)) if self.position >= end => {
                 self.done = true;
                 self.note(Note::Drained {
-                    place: self.target.place,
+                    partition_ref: self.target.partition_ref,
                     start,
                     end,
                 });
                 return;
             }
-            (Some(_), Some(_)) => Job::Fetch { asked },
+            (Some(_), Some(_)) => Job::Fetch { requested },
         };
         let (versions, target, from) = (self.versions, self.target.clone(), self.position);
         let found = self.router.found(0);

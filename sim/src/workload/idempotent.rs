@@ -154,7 +154,7 @@ impl IdempotentProducer {
     }
 
     fn on_outcome(&mut self, now: Now, target: usize, write: WriteId, outcome: Outcome) {
-        self.router.note(Note::Answered { write, outcome });
+        self.router.note(Note::Responded { write, outcome });
         let queue = &mut self.queues[target];
         let Some(batch) = queue.batches.iter_mut().find(|batch| batch.write == write) else {
             return; // Abandoned with its epoch.
@@ -206,7 +206,7 @@ impl IdempotentProducer {
             if is_out_of_order {
                 let (previous, since) = queue.previous.unzip();
                 self.observations.push(Observation::OutOfOrder {
-                    place: self.router.target(target).place,
+                    partition_ref: self.router.target(target).partition_ref,
                     previous,
                     since: since.unwrap_or(now.instant),
                 });
@@ -273,10 +273,13 @@ impl IdempotentProducer {
             count: count.into(),
         };
         self.next_value += u64::from(count);
-        let (place, timestamp) = (self.router.target(target).place, now.wall.as_millis());
+        let (partition_ref, timestamp) = (
+            self.router.target(target).partition_ref,
+            now.wall.as_millis(),
+        );
         self.router.note(Note::Invoked {
             write,
-            place,
+            partition_ref,
             acks: Acks::All,
             values,
             timestamp,

@@ -115,7 +115,7 @@ impl Producer {
 
     fn ended(&mut self, now: Now, mut job: Job, outcome: Outcome) {
         let write = job.write;
-        self.router.note(Note::Answered { write, outcome });
+        self.router.note(Note::Responded { write, outcome });
         let acknowledged = matches!(outcome, Outcome::Ok(_));
         let rejected = matches!(outcome, Outcome::Failed(code) if !wire::is_retriable(code));
         let expired = job.expires <= now.instant;
@@ -155,8 +155,8 @@ impl Producer {
             let due = self
                 .next_retries()
                 .find(|(_, job)| job.not_before <= now.instant)
-                .map(|(place, _)| place);
-            if let Some(job) = due.and_then(|place| self.retry.remove(place)) {
+                .map(|(partition_ref, _)| partition_ref);
+            if let Some(job) = due.and_then(|partition_ref| self.retry.remove(partition_ref)) {
                 if self.is_over(&job) {
                     let (write, acknowledged) = (job.write, false);
                     self.router.note(Note::Settled {
@@ -215,7 +215,7 @@ impl Producer {
         let named = self.router.named(target, self.profile.by_id);
         let invoked = Note::Invoked {
             write,
-            place: named.place,
+            partition_ref: named.partition_ref,
             acks: self.profile.acks,
             values,
             timestamp,
@@ -249,7 +249,7 @@ impl Producer {
             });
         if !expects_response {
             let outcome = Outcome::Unknown(0);
-            self.router.note(Note::Answered { write, outcome });
+            self.router.note(Note::Responded { write, outcome });
             self.router.note(Note::Settled {
                 write,
                 acknowledged: false,

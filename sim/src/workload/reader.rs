@@ -63,15 +63,15 @@ enum Job {
         target: usize,
         node: usize,
         from: i64,
-        asked: u64,
+        requested: u64,
     },
     Start {
         target: usize,
-        asked: u64,
+        requested: u64,
     },
     End {
         target: usize,
-        asked: u64,
+        requested: u64,
     },
 }
 
@@ -107,7 +107,7 @@ impl Reader {
                     target,
                     node,
                     from,
-                    asked,
+                    requested,
                 },
                 bytes,
             ) => {
@@ -115,23 +115,23 @@ impl Reader {
                 let read = self.versions.fetched(&bytes, &named);
                 match read {
                     Ok(read) if read.code == 0 => {
-                        self.polled(now, target, from, asked, &read);
+                        self.polled(now, target, from, requested, &read);
                     }
                     Ok(read) => self.rejected(now, target, node, read.code),
                     Err(what) => self.router.note(Note::Garbled { what }),
                 }
             }
-            RouterEvent::Response(Job::Start { target, asked }, bytes) => {
-                let place = self.profile.targets[target].place;
+            RouterEvent::Response(Job::Start { target, requested }, bytes) => {
+                let partition_ref = self.profile.targets[target].partition_ref;
                 match self.versions.listed(&bytes, &self.profile.targets[target]) {
                     Ok(Ok(start)) => {
                         self.positions[target] = self.positions[target].max(start);
                         if !self.profile.by_id {
                             self.router.note(Note::Bounds {
-                                place,
+                                partition_ref,
                                 start: Some(start),
                                 end: None,
-                                asked,
+                                requested,
                             });
                         }
                     }
@@ -139,14 +139,14 @@ impl Reader {
                     Err(what) => self.router.note(Note::Garbled { what }),
                 }
             }
-            RouterEvent::Response(Job::End { target, asked }, bytes) => {
-                let place = self.profile.targets[target].place;
+            RouterEvent::Response(Job::End { target, requested }, bytes) => {
+                let partition_ref = self.profile.targets[target].partition_ref;
                 match self.versions.listed(&bytes, &self.profile.targets[target]) {
                     Ok(Ok(end)) => self.router.note(Note::Bounds {
-                        place,
+                        partition_ref,
                         start: None,
                         end: Some(end),
-                        asked,
+                        requested,
                     }),
                     Ok(Err(code)) => self.put_off(now, code),
                     Err(what) => self.router.note(Note::Garbled { what }),
@@ -160,7 +160,7 @@ impl Reader {
         now: Now,
         target: usize,
         from: i64,
-        asked: u64,
+        requested: u64,
         read: &super::wire::Fetched,
     ) {
         if let Some(replica) = read.read_replica.filter(|node| *node < self.router.nodes()) {
@@ -175,12 +175,12 @@ impl Reader {
             self.wait(now, low, high);
         }
         let polled = Note::Polled {
-            place: self.profile.targets[target].place,
+            partition_ref: self.profile.targets[target].partition_ref,
             from,
             records,
             high_watermark: read.high_watermark,
             log_start: read.log_start,
-            asked,
+            requested,
         };
         self.router.note_on(self.topic_ids[target], polled);
     }
@@ -210,12 +210,12 @@ impl Reader {
         self.replicas[target] = None;
         if code == OUT_OF_RANGE && (was_leader || self.profile.believes_followers) {
             // Kafka's `auto.offset.reset=earliest`.
-            let place = self.profile.targets[target].place;
+            let partition_ref = self.profile.targets[target].partition_ref;
             let at = std::mem::take(&mut self.positions[target]);
             self.router
-                .note_on(self.topic_ids[target], Note::Reset { place, at });
-            let asked = now.instant.as_nanos();
-            self.send_request(now, Job::Start { target, asked });
+                .note_on(self.topic_ids[target], Note::Reset { partition_ref, at });
+            let requested = now.instant.as_nanos();
+            self.send_request(now, Job::Start { target, requested });
         }
         self.put_off(now, code);
     }
@@ -248,10 +248,10 @@ impl Reader {
         };
         self.turn = target;
         self.follow_name(target);
-        let asked = now.instant.as_nanos();
+        let requested = now.instant.as_nanos();
         if self.router.stream().permille(self.profile.bounds_permille) {
-            self.send_request(now, Job::Start { target, asked });
-            self.send_request(now, Job::End { target, asked });
+            self.send_request(now, Job::Start { target, requested });
+            self.send_request(now, Job::End { target, requested });
         }
         let leader = self.router.leader(target).unwrap_or_default();
         let replica = self.replicas[target].filter(|node| self.router.is_open(*node));
@@ -259,7 +259,7 @@ impl Reader {
             target,
             node: replica.unwrap_or(leader),
             from: self.positions[target],
-            asked,
+            requested,
         };
         self.send_request(now, job);
     }

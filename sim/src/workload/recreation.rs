@@ -105,7 +105,7 @@ impl Recreation {
             && let Some(found) = self.router.found(0)
         {
             let topic_id = found.topic_id;
-            self.router.note(Note::DeletionAsked { topic_id });
+            self.router.note(Note::DeletionRequested { topic_id });
             self.step = Step::Deleting(topic_id);
         }
         let Some(node) = self.next_node().filter(|_| self.next_at <= now.instant) else {

@@ -242,7 +242,7 @@ impl<T: std::fmt::Debug> Session<T> {
             what,
             node,
             connected,
-            asked: sent,
+            requested: sent,
         });
         self.lose(now, stream)
     }

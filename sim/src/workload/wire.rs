@@ -18,7 +18,7 @@ use seedlog_core::{
 };
 
 use crate::{
-    history::{Acked, Acks, Outcome, Place, Places},
+    history::{Acked, Acks, Outcome, PartitionRef, PartitionTable},
     partition_table,
     random::Stream,
 };
@@ -27,7 +27,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// Its index in the scenario.
-    pub place: Place,
+    pub partition_ref: PartitionRef,
     /// Its topic.
     pub topic: String,
     /// Its number.
@@ -39,10 +39,10 @@ pub struct Target {
 impl Target {
     /// Creates the target for a partition index.
     #[must_use]
-    pub fn new(places: &Places, place: Place) -> Self {
-        let partition = partition_table::real(places.partition(place));
+    pub fn new(partition_table: &PartitionTable, partition_ref: PartitionRef) -> Self {
+        let partition = partition_table::real(partition_table.partition(partition_ref));
         Self {
-            place,
+            partition_ref,
             topic: partition.topic.as_str().to_owned(),
             partition: partition.partition,
             topic_id: None,

@@ -101,8 +101,8 @@ fn request_on_the_wrong_listener_closes_the_connection() {
     fn rejected<R: ClientRequest>(connection: crate::ids::ConnectionId, version: i16, request: &R) {
         let mut host = host();
         assert!(host.round_trip_on(connection, version, request).is_none());
-        let is_refusal = |event: &Event| matches!(event, Event::ConnectionRefused { connection: found, .. } if *found == connection);
-        assert!(host.events.iter().any(is_refusal));
+        let is_rejection = |event: &Event| matches!(event, Event::ConnectionRefused { connection: found, .. } if *found == connection);
+        assert!(host.events.iter().any(is_rejection));
     }
     rejected(CLIENT, 2, &wire::vote_request(&vote(None)));
     rejected(CONTROLLER, 12, &MetadataRequestData::default());
@@ -252,7 +252,7 @@ fn controller_serves_forwarded_requests() {
     let seal = |frame| forwarding::seal(frame, &Principal::anonymous(), client).unwrap();
     let envelope = seal(request.slice(4..));
     let response = host.round_trip_on(CONTROLLER, 0, &envelope).unwrap();
-    let ForwardOutcome::Frame(frame) = forwarding::open_answer(77, &response) else {
+    let ForwardOutcome::Frame(frame) = forwarding::open_response(77, &response) else {
         panic!("a response for the client");
     };
     let (_, described) = decode_response::<DescribeQuorumRequestData>(2, &frame).unwrap();
@@ -275,7 +275,7 @@ fn topic_is_created_for_a_client_whose_request_was_sent_on() {
     let client = std::net::IpAddr::from([10, 1, 2, 3]);
     let envelope = forwarding::seal(request.slice(4..), &Principal::anonymous(), client).unwrap();
     let response = host.round_trip_on(CONTROLLER, 0, &envelope).unwrap();
-    let ForwardOutcome::Frame(frame) = forwarding::open_answer(77, &response) else {
+    let ForwardOutcome::Frame(frame) = forwarding::open_response(77, &response) else {
         panic!("a response for the client");
     };
     let (_, created) = decode_response::<CreateTopicsRequestData>(7, &frame).unwrap();

@@ -250,8 +250,7 @@ fn large_response_to_a_half_closed_connection_counts_until_it_has_left() {
     let now = host.now;
     host.broker.call(now, Call::connected(connection, peer));
     host.broker.call(now, Call::Frame { connection, bytes });
-    host.broker
-        .call(now, Call::EndOfStream { connection });
+    host.broker.call(now, Call::EndOfStream { connection });
     let mut stalled = Stalled::default();
     stalled.settle(&mut host);
     assert!(stalled.memory() > 900_000 && host.broker.client_bytes() > 900_000);

@@ -70,8 +70,10 @@ impl Host {
         names.into_iter().filter(own).collect()
     }
 
-    pub(super) fn content(&self, folder: &str) -> Vec<u8> {
-        let files = self.disk.files(&FilePath::root(LogDirId(0)).join(folder));
+    pub(super) fn content(&self, directory: &str) -> Vec<u8> {
+        let files = self
+            .disk
+            .files(&FilePath::root(LogDirId(0)).join(directory));
         let logs = files.into_iter().filter(|(name, _)| name.ends_with(".log"));
         logs.flat_map(|(_, bytes)| bytes).collect()
     }
@@ -180,7 +182,7 @@ fn topic_deleted_while_its_broker_was_away_leaves_nothing_to_a_later_one_of_its_
     host.delete_orders();
     let mut host = start(host.lose_power(Keep::None), 2, u64::MAX);
     let aside = host.events.iter().any(|event| {
-        matches!(event, Event::FolderPutAside { folder, .. } if folder.name().ends_with("-stray"))
+        matches!(event, Event::DirectorySetAside { directory, .. } if directory.name().ends_with("-stray"))
     });
     assert!(aside, "{:?}", host.events);
     host.create_orders();

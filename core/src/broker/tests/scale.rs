@@ -147,11 +147,11 @@ fn describe_log_dirs_requests_that_waited_together_are_answered_in_separate_turn
         connection: connections[0],
     });
 
-    for answered in [1, 2, 3, 3] {
-        assert_eq!(host.sent.len(), answered);
+    for responded in [1, 2, 3, 3] {
+        assert_eq!(host.sent.len(), responded);
         assert_eq!(
             host.broker.deadline() <= Some(host.now.instant),
-            answered < 3
+            responded < 3
         );
         host.handle(Call::Timeout);
     }

@@ -33,7 +33,7 @@ impl Balancer {
                 if self.plan.is_none() {
                     self.plan = Some(Plan::new(image, context, &goals, false));
                 }
-                return Ok(Decision::answer(self.status(image)));
+                return Ok(Decision::reply_only(self.status(image)));
             }
             BalanceCommand::Rebalance {
                 include_manual,

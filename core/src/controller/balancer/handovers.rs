@@ -57,10 +57,10 @@ impl Handovers {
                 .partition_at(key)
                 .expect("the change is for this image");
             let leader = partition.leader;
-            let can_be_asked = may_lead(image, context, partition, leader)
+            let can_hand_over = may_lead(image, context, partition, leader)
                 && !self.unable.contains(&leader)
                 && !context.planted.has(Planted::ELECTION_WITHOUT_HANDOVER);
-            let Some(successor) = change.leader.filter(|id| *id != leader && can_be_asked) else {
+            let Some(successor) = change.leader.filter(|id| *id != leader && can_hand_over) else {
                 kept.push(record);
                 continue;
             };
@@ -121,7 +121,7 @@ impl Handovers {
     }
 
     /// Notes that a leader cannot be asked, and returns the elections that waited for it.
-    pub(in crate::controller) fn elect_without_asking(
+    pub(in crate::controller) fn elect_without_handover(
         &mut self,
         image: &MetadataImage,
         leader: NodeId,

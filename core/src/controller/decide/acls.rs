@@ -43,7 +43,7 @@ pub(crate) fn create(
     request: &CreateAclsRequestData,
 ) -> Decision<CreateAclsResponseData> {
     if let Err(message) = image.require(Capability::AccessControl) {
-        return Decision::answer(reject_create(
+        return Decision::reply_only(reject_create(
             request,
             ErrorCode::UnsupportedVersion,
             Some(&message),
@@ -124,7 +124,7 @@ pub(crate) fn delete(
                 || matches > RECORDS_PER_REQUEST_MAX
                 || bytes > MATCHED_BYTES_MAX
             {
-                return Decision::answer(reject_delete(
+                return Decision::reply_only(reject_delete(
                     request,
                     ErrorCode::InvalidRequest,
                     Some(TOO_MANY_MATCHES),

@@ -40,7 +40,7 @@ pub(crate) fn alter(
     request: &AlterClientQuotasRequestData,
 ) -> Decision<AlterClientQuotasResponseData> {
     if let Err(message) = image.require(Capability::AccessControl) {
-        return Decision::answer(reject_alter(
+        return Decision::reply_only(reject_alter(
             request,
             ErrorCode::UnsupportedVersion,
             Some(&message),
@@ -50,7 +50,7 @@ pub(crate) fn alter(
     for entity in request.entries.iter().flat_map(entity) {
         *counts.entry(entity).or_default() += 1;
     }
-    let mut decision = Decision::answer(reject_alter(request, ErrorCode::None, None));
+    let mut decision = Decision::reply_only(reject_alter(request, ErrorCode::None, None));
     for (entry, result) in request.entries.iter().zip(&mut decision.reply.entries) {
         let records =
             entity(entry)

@@ -46,7 +46,7 @@ pub fn create_partitions(
         let results = topics
             .map(|topic| result(topic.name.as_str(), timed_out()))
             .collect();
-        return Decision::answer(CreatePartitionsResponseData {
+        return Decision::reply_only(CreatePartitionsResponseData {
             results,
             ..CreatePartitionsResponseData::default()
         });

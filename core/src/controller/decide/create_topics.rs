@@ -125,7 +125,7 @@ fn reject_all(
         .iter()
         .map(|topic| failure(topic.name.as_str(), error))
         .collect();
-    Decision::answer(CreateTopicsResponseData {
+    Decision::reply_only(CreateTopicsResponseData {
         topics,
         ..CreateTopicsResponseData::default()
     })

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    ApiError, Decision, EXCESSIVELY_LARGE, MESSAGES_PER_ANSWER_MAX, RECORDS_PER_REQUEST_MAX,
+    ApiError, Decision, EXCESSIVELY_LARGE, MESSAGES_PER_RESPONSE_MAX, RECORDS_PER_REQUEST_MAX,
 };
 use crate::{
     controller::{
@@ -38,14 +38,14 @@ pub(crate) fn alter_credentials(
     request: &AlterUserScramCredentialsRequestData,
 ) -> Decision<AlterUserScramCredentialsResponseData> {
     if let Err(message) = image.require(Capability::ScramCredentials) {
-        return Decision::answer(reject_credentials(
+        return Decision::reply_only(reject_credentials(
             request,
             ErrorCode::UnsupportedVersion,
             Some(&message),
         ));
     }
     if request.deletions.len() + request.upsertions.len() > RECORDS_PER_REQUEST_MAX {
-        return Decision::answer(reject_credentials(
+        return Decision::reply_only(reject_credentials(
             request,
             ErrorCode::PolicyViolation,
             Some(EXCESSIVELY_LARGE),
@@ -93,7 +93,7 @@ pub(crate) fn reject_credentials(
         .collect();
     let results = users.into_iter().enumerate().map(|(index, user)| {
         let message = message
-            .filter(|_| index < MESSAGES_PER_ANSWER_MAX)
+            .filter(|_| index < MESSAGES_PER_RESPONSE_MAX)
             .map(str::to_owned);
         result(user, &ApiError { code, message })
     });
@@ -209,7 +209,7 @@ pub(crate) fn describe_credentials(
                         .with_credential_infos(infos.collect());
                 }
             };
-            let message = (index < MESSAGES_PER_ANSWER_MAX).then(|| format!("{message}: {user}"));
+            let message = (index < MESSAGES_PER_RESPONSE_MAX).then(|| format!("{message}: {user}"));
             result
                 .with_error_code(code.code())
                 .with_error_message(ApiError { code, message }.wire_message())

@@ -79,7 +79,7 @@ fn reject_all(
         let name = topic.name.as_ref().map(|name| name.as_str());
         deletion.report(name, from_wire_uuid(topic.topic_id), Some(&error));
     }
-    Decision::answer(DeleteTopicsResponseData {
+    Decision::reply_only(DeleteTopicsResponseData {
         responses: deletion.responses,
         ..DeleteTopicsResponseData::default()
     })

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    ApiError, ConfigTarget, DecisionContext, MESSAGES_PER_ANSWER_MAX,
+    ApiError, ConfigTarget, DecisionContext, MESSAGES_PER_RESPONSE_MAX,
     topic_name::invalid_topic_name,
 };
 use crate::{
@@ -70,7 +70,7 @@ pub fn describe_configs(
         let error = ApiError::new(ErrorCode::InvalidRequest, INVALID_REQUEST);
         let bare = ApiError::bare(ErrorCode::InvalidRequest);
         let errors =
-            std::iter::repeat_n(&error, MESSAGES_PER_ANSWER_MAX).chain(std::iter::repeat(&bare));
+            std::iter::repeat_n(&error, MESSAGES_PER_RESPONSE_MAX).chain(std::iter::repeat(&bare));
         let resources = request.resources.iter().zip(errors);
         resources
             .map(|(resource, error)| failure(resource, error))

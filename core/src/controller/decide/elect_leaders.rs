@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    ApiError, Decision, DecisionContext, EXCESSIVELY_LARGE, MESSAGES_PER_ANSWER_MAX,
+    ApiError, Decision, DecisionContext, EXCESSIVELY_LARGE, MESSAGES_PER_RESPONSE_MAX,
     RECORDS_PER_REQUEST_MAX,
     election::{Election, Proposal},
     election_config::{ElectionConfigReader, may_lead},
@@ -124,7 +124,7 @@ impl Electing<'_> {
 
     fn unknown(&mut self, what: impl FnOnce() -> String) -> ApiError {
         self.messages += 1;
-        if self.messages > MESSAGES_PER_ANSWER_MAX {
+        if self.messages > MESSAGES_PER_RESPONSE_MAX {
             return ApiError::bare(ErrorCode::UnknownTopicOrPartition);
         }
         ApiError::new(ErrorCode::UnknownTopicOrPartition, what())
@@ -221,7 +221,7 @@ fn reject_all(
             topic.partitions.iter().map(rejected).collect(),
         )
     });
-    Decision::answer(ElectLeadersResponseData {
+    Decision::reply_only(ElectLeadersResponseData {
         error_code: error.code.code(),
         replica_election_results: results.collect(),
         ..ElectLeadersResponseData::default()

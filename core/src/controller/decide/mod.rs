@@ -95,7 +95,7 @@ pub const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 pub const EXCESSIVELY_LARGE: &str = "Unable to perform excessively large batch operation. The limit is 10000 metadata records (one per topic, partition and config) or 8 MiB per request.";
 
 /// The most entries of one response that get an error message, since a message is larger than the request entry that causes it.
-pub const MESSAGES_PER_ANSWER_MAX: usize = 1_000;
+pub const MESSAGES_PER_RESPONSE_MAX: usize = 1_000;
 
 /// The records to append, and the response to send once they are committed. Kafka calls this a `ControllerResult`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,7 +109,7 @@ pub struct Decision<R> {
 
 impl<R> Decision<R> {
     /// Creates a decision without records.
-    pub const fn answer(reply: R) -> Self {
+    pub const fn reply_only(reply: R) -> Self {
         Self {
             records: Vec::new(),
             reply,

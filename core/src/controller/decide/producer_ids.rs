@@ -21,7 +21,7 @@ pub(crate) fn allocate_producer_ids(
     planted: PlantedSet,
 ) -> Decision<AllocateProducerIdsResponseData> {
     let response = AllocateProducerIdsResponseData::default;
-    let reject = |error: ErrorCode| Decision::answer(response().with_error_code(error.code()));
+    let reject = |error: ErrorCode| Decision::reply_only(response().with_error_code(error.code()));
     if !image.supports(Capability::ProducerIds) {
         return reject(ErrorCode::UnsupportedVersion);
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    ApiError, Decision, DecisionContext, MESSAGES_PER_ANSWER_MAX,
+    ApiError, Decision, DecisionContext, MESSAGES_PER_RESPONSE_MAX,
     election_config::ElectionConfigReader, partitions::check_assignment, replica_set::retarget,
 };
 use crate::{
@@ -51,7 +51,7 @@ pub(in crate::controller) fn alter_reassignments(
                 .with_error_code(error.as_ref().map_or(0, |error| error.code.code()))
                 .with_error_message(
                     error
-                        .filter(|_| errors <= MESSAGES_PER_ANSWER_MAX)
+                        .filter(|_| errors <= MESSAGES_PER_RESPONSE_MAX)
                         .and_then(|error| error.wire_message()),
                 )
         });

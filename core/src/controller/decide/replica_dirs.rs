@@ -37,11 +37,11 @@ pub(in crate::controller) fn assign_replicas_to_dirs(
 ) -> Decision<AssignReplicasToDirsResponseData> {
     let mut reply = AssignReplicasToDirsResponseData::default();
     if !image.supports(Capability::ReplicaRepair) {
-        return Decision::answer(reply.with_error_code(ErrorCode::UnsupportedVersion.code()));
+        return Decision::reply_only(reply.with_error_code(ErrorCode::UnsupportedVersion.code()));
     }
     let broker = match check_broker_epoch(image, NodeId(request.broker_id), request.broker_epoch) {
         Ok(broker) => broker,
-        Err(error) => return Decision::answer(reply.with_error_code(error.code.code())),
+        Err(error) => return Decision::reply_only(reply.with_error_code(error.code.code())),
     };
     let mut report = Report {
         image,

@@ -55,7 +55,7 @@ pub(crate) fn update_features(
             );
             reply.error_code = ErrorCode::InvalidUpdateVersion.code();
             reply.error_message = Some(wire_string(&message));
-            return Decision::answer(reply);
+            return Decision::reply_only(reply);
         }
     }
     let result = |name: &&str| {

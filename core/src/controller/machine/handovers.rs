@@ -152,7 +152,7 @@ impl Controller {
         };
         let (image, handovers) = (&leading.speculative, &mut leading.balancer.handovers);
         if !request.has_payload::<HandoverSupport>() {
-            let records = handovers.elect_without_asking(image, broker);
+            let records = handovers.elect_without_handover(image, broker);
             leading.append(records, &mut self.outputs);
         } else if let Some(requests) = handovers.next_requests(image, broker, self.planted) {
             response.set_payload(&requests);

@@ -66,7 +66,7 @@ impl Controller {
             metadata_offset: leading.last_to_read(&mut self.outputs) + 1,
             ..Default::default()
         };
-        Ok(Decision::answer(AnyReply::response(
+        Ok(Decision::reply_only(AnyReply::response(
             AlterPartitionReassignmentsResponseData::default().with_payload(&report),
         )))
     }

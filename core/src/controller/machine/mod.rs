@@ -270,7 +270,7 @@ impl Controller {
             }
         };
         if !fits_one_batch(&decision.records) {
-            decision = Decision::answer(
+            decision = Decision::reply_only(
                 request.rejected(ErrorCode::PolicyViolation, Some(EXCESSIVELY_LARGE)),
             );
         }
@@ -379,7 +379,7 @@ impl Controller {
             planted: self.planted,
         };
         let Some(leading) = &self.leading else {
-            return Decision::answer(ControllerReply::NotController);
+            return Decision::reply_only(ControllerReply::NotController);
         };
         let (image, rng) = (&leading.speculative, &mut self.rng);
         match request {
@@ -406,7 +406,7 @@ impl Controller {
                 };
                 let successor = |key| leading.balancer.handovers.successor(image, key);
                 alter_partition_for(image, &context, &successor, data, *version)
-                    .unwrap_or_else(|error| Decision::answer(rejected(error.code.code())))
+                    .unwrap_or_else(|error| Decision::reply_only(rejected(error.code.code())))
                     .map(ControllerReply::AlterPartition)
             }
             ControllerRequest::ElectLeaders(data) => {
@@ -416,7 +416,7 @@ impl Controller {
             ControllerRequest::RegisterBroker(_)
             | ControllerRequest::BrokerHeartbeat(_)
             | ControllerRequest::DescribeQuorum(..) => {
-                Decision::answer(ControllerReply::NotController)
+                Decision::reply_only(ControllerReply::NotController)
             }
         }
     }
@@ -471,7 +471,7 @@ fn within_one_batch(
         return decision;
     }
     let error = ErrorCode::PolicyViolation;
-    Decision::answer(rejection::rejected(request, error, Some(EXCESSIVELY_LARGE)))
+    Decision::reply_only(rejection::rejected(request, error, Some(EXCESSIVELY_LARGE)))
 }
 
 #[cfg(test)]

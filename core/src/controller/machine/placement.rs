@@ -28,7 +28,7 @@ impl Controller {
         request: &PlacementRequest,
     ) {
         let decision = self.decide_placement(now, request).unwrap_or_else(|error| {
-            Decision::answer(request.rejected(error.code, error.message.as_deref()))
+            Decision::reply_only(request.rejected(error.code, error.message.as_deref()))
         });
         self.adopt(ticket, decision);
         self.work(now);
@@ -47,7 +47,7 @@ impl Controller {
         let leading = self.leading.as_mut().expect("the caller checked the role");
         let image = &leading.speculative;
         match request {
-            PlacementRequest::List(data) => Ok(Decision::answer(AnyReply::response(
+            PlacementRequest::List(data) => Ok(Decision::reply_only(AnyReply::response(
                 list_reassignments(image, data),
             ))),
             PlacementRequest::Unregister(data) => {

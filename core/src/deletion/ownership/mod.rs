@@ -35,7 +35,7 @@ use crate::{
     config::broker_keys,
     controller::{Capability, image::MetadataImage, records::StoreClaimV1},
     ids::{NodeId, Offset},
-    remote::{Store, StoreOp, StoreResult, keys::Mark},
+    remote::{Store, StoreOp, StoreResult, keys::Marker},
     time::Instant,
 };
 
@@ -202,7 +202,7 @@ impl Ownership {
         );
         let trigger = self.next_survey.take().expect("a survey is due");
         let listing = match standing.image.supports(Capability::StoreClaims) {
-            true => Listing::Marks,
+            true => Listing::Markers,
             false => Listing::Segments,
         };
         self.survey = Some(Survey::start(standing.now, trigger, listing, store));
@@ -335,17 +335,17 @@ impl Ownership {
             }
             return Access::Pending;
         }
-        self.put_missing_marks(standing, store, survey);
+        self.put_missing_markers(standing, store, survey);
         self.claims.proposed = None;
         if survey.trigger == Trigger::Tick {
             let before = std::mem::replace(&mut self.claims.seen_at_tick, current.sequence);
             let is_turn = standing.is_housekeeper || before == current.sequence;
-            if is_turn && survey.marks.contains(&Mark::Claim(current)) {
+            if is_turn && survey.markers.contains(&Marker::Claim(current)) {
                 self.claims.propose(current.sequence, current.token);
             }
         }
-        let is_marker = |mark: &&Mark| matches!(**mark, Mark::Broker(id, epoch) if standing.is_registered(id, epoch));
-        let markers = survey.marks.iter().filter(is_marker).count();
+        let is_marker = |marker: &&Marker| matches!(**marker, Marker::Broker(id, epoch) if standing.is_registered(id, epoch));
+        let markers = survey.markers.iter().filter(is_marker).count();
         if survey.newest_claim() <= inherited || markers * 2 <= standing.image.brokers().len() {
             return match self.is_unwritable(standing, survey) {
                 true if self.may_be_copy(standing, survey) => Access::Unconfirmed,
@@ -355,7 +355,7 @@ impl Ownership {
         }
         // The broker that raises the claim also tidies up.
         if survey.trigger == Trigger::Tick && self.has_claim() {
-            delete_outdated_marks(standing, store, survey);
+            delete_outdated_markers(standing, store, survey);
         }
         Access::Granted
     }
@@ -380,21 +380,21 @@ impl Ownership {
         self.claims.inherited > 0 && confirmed <= self.claims.inherited
     }
 
-    fn put_missing_marks(&mut self, standing: &Standing<'_>, store: &mut Store, survey: &Survey) {
+    fn put_missing_markers(&mut self, standing: &Standing<'_>, store: &mut Store, survey: &Survey) {
         let current = standing.image.remote.claim();
         // A PUT causes a survey, so a store that keeps nothing would get an endless series of both.
         let may_put = survey.trigger == Trigger::Tick
             || self.access == Access::Pending
             || self.claims.proposed == Some(current.sequence);
-        let marks = [
-            Mark::Broker(standing.node_id, standing.broker_epoch),
-            Mark::Claim(current),
+        let markers = [
+            Marker::Broker(standing.node_id, standing.broker_epoch),
+            Marker::Claim(current),
         ];
         // A PUT that timed out may have landed, and another broker may have written the claim.
-        self.has_last_put_failed &= !marks.iter().all(|mark| survey.marks.contains(mark));
-        for mark in marks {
-            if may_put && !survey.marks.contains(&mark) {
-                let key = store.keys().expect("the store was listed").mark(mark);
+        self.has_last_put_failed &= !markers.iter().all(|marker| survey.markers.contains(marker));
+        for marker in markers {
+            if may_put && !survey.markers.contains(&marker) {
+                let key = store.keys().expect("the store was listed").marker(marker);
                 let parts = vec![Bytes::from_static(VERSION)];
                 self.puts.insert(store.submit(StoreOp::Put { key, parts }));
             }
@@ -412,15 +412,17 @@ impl Ownership {
     }
 }
 
-fn delete_outdated_marks(standing: &Standing<'_>, store: &mut Store, survey: &Survey) {
+fn delete_outdated_markers(standing: &Standing<'_>, store: &mut Store, survey: &Survey) {
     let newest = survey.newest_claim();
-    let is_outdated = |mark: &&Mark| match **mark {
-        Mark::Claim(claim) => claim.sequence < newest,
+    let is_outdated = |marker: &&Marker| match **marker {
+        Marker::Claim(claim) => claim.sequence < newest,
         // A broker epoch is an offset of the metadata log, so a later one may belong to a registration that is not replayed yet.
-        Mark::Broker(id, epoch) => epoch < standing.image_end && !standing.is_registered(id, epoch),
+        Marker::Broker(id, epoch) => {
+            epoch < standing.image_end && !standing.is_registered(id, epoch)
+        }
     };
-    for mark in survey.marks.iter().filter(is_outdated).take(DELETES_MAX) {
-        let key = store.keys().expect("the store was listed").mark(*mark);
+    for marker in survey.markers.iter().filter(is_outdated).take(DELETES_MAX) {
+        let key = store.keys().expect("the store was listed").marker(*marker);
         store.submit(StoreOp::Delete { key });
     }
 }
@@ -446,15 +448,15 @@ mod tests {
         };
         let mut store = Store::default();
         store.enable(keys.clone());
-        let mut survey = Survey::start(standing.now, Trigger::Tick, Listing::Marks, &mut store);
+        let mut survey = Survey::start(standing.now, Trigger::Tick, Listing::Markers, &mut store);
         store.poll_request().expect("the survey lists the marks");
         survey
-            .marks
-            .extend([5, 7, 10].map(|epoch| Mark::Broker(NodeId(1), epoch)));
-        delete_outdated_marks(&standing, &mut store, &survey);
+            .markers
+            .extend([5, 7, 10].map(|epoch| Marker::Broker(NodeId(1), epoch)));
+        delete_outdated_markers(&standing, &mut store, &survey);
         let requests = std::iter::from_fn(|| store.poll_request());
         let deleted: Vec<String> = requests.map(|it| it.op.describe().1.to_owned()).collect();
-        assert_eq!(deleted, [keys.mark(Mark::Broker(NodeId(1), 5))]);
+        assert_eq!(deleted, [keys.marker(Marker::Broker(NodeId(1), 5))]);
     }
 
     #[test]

@@ -7,13 +7,13 @@ use crate::{
     deletion::ranges::is_committed,
     remote::{
         Store, StoreOp,
-        keys::{Keys, Mark, RestorePointer},
+        keys::{Keys, Marker, RestorePointer},
     },
     time::Instant,
 };
 
 /// These bound the memory that a store with foreign keys can take.
-const MARKS_MAX: usize = 10_000;
+const MARKERS_MAX: usize = 10_000;
 const SOURCES_MAX: usize = 16;
 
 /// Why a survey runs.
@@ -27,7 +27,7 @@ pub(super) enum Trigger {
 /// The keys that are being listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Listing {
-    Marks,
+    Markers,
     Segments,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Restores {
 pub(super) struct Survey {
     pub(super) began: Instant,
     pub(super) trigger: Trigger,
-    pub(super) marks: BTreeSet<Mark>,
+    pub(super) markers: BTreeSet<Marker>,
     pub(super) restores: Restores,
     pub(super) has_committed_object: bool,
     listing: Listing,
@@ -64,7 +64,7 @@ impl Survey {
         let mut survey = Self {
             began: now,
             trigger,
-            marks: BTreeSet::new(),
+            markers: BTreeSet::new(),
             restores: Restores::default(),
             has_committed_object: false,
             listing,
@@ -78,7 +78,7 @@ impl Survey {
     pub(super) fn request_page(&mut self, store: &mut Store) {
         let keys = store.keys().expect("a broker with a store surveys it");
         let prefix = match self.listing {
-            Listing::Marks => keys.marks(),
+            Listing::Markers => keys.markers(),
             Listing::Segments => keys.segments(),
         };
         let after = self.after.clone();
@@ -87,7 +87,7 @@ impl Survey {
 
     /// Goes on with the segments, because the marks do not show whose store this is.
     pub(super) fn turn_to_segments(&mut self) {
-        assert_eq!(self.listing, Listing::Marks, "the segments come last");
+        assert_eq!(self.listing, Listing::Markers, "the segments come last");
         self.listing = Listing::Segments;
         self.after.clear();
     }
@@ -108,8 +108,8 @@ impl Survey {
     }
 
     fn on_key(&mut self, image: &MetadataImage, keys: &Keys, key: &str) {
-        if self.marks.len() < MARKS_MAX {
-            self.marks.extend(keys.parse_mark(key));
+        if self.markers.len() < MARKERS_MAX {
+            self.markers.extend(keys.parse_marker(key));
         }
         if self.restores.sources.len() < SOURCES_MAX {
             (self.restores.sources).extend(keys.parse_pointer(RestorePointer::Source, key));
@@ -131,9 +131,9 @@ impl Survey {
     }
 
     pub(super) fn claims(&self) -> impl Iterator<Item = StoreClaimV1> {
-        self.marks.iter().filter_map(|mark| match mark {
-            Mark::Claim(claim) => Some(*claim),
-            Mark::Broker(..) => None,
+        self.markers.iter().filter_map(|marker| match marker {
+            Marker::Claim(claim) => Some(*claim),
+            Marker::Broker(..) => None,
         })
     }
 

@@ -331,7 +331,7 @@ impl Connections {
 
     /// Returns the number of queued and executing requests.
     #[must_use]
-    pub fn unanswered(&self) -> usize {
+    pub fn pending_requests(&self) -> usize {
         self.connections.values().map(Connection::frames).sum()
     }
 

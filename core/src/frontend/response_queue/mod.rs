@@ -44,10 +44,10 @@ pub(super) enum Waiter {
 
 /// A connection's place in the queue.
 #[derive(Debug)]
-struct Place {
+struct Ticket {
     number: u64,
     /// The first and the last of the refusals that have followed each other.
-    refused: (Instant, Instant),
+    rejected: (Instant, Instant),
     /// The batches that were read and found too large, so that they are not read again without a turn.
     large_batches: BTreeMap<SlotId, Offset>,
 }
@@ -61,7 +61,7 @@ pub(super) struct ResponseQueue {
     unsent_bytes: usize,
     /// Of the responses that are being read or that wait for a coordinator.
     reserved_bytes: usize,
-    places: BTreeMap<ConnectionId, Place>,
+    tickets: BTreeMap<ConnectionId, Ticket>,
     /// By the number of their place.
     waiting: BTreeMap<u64, (ConnectionId, Waiter)>,
     next_number: u64,
@@ -79,7 +79,7 @@ impl ResponseQueue {
             unsent: BTreeMap::new(),
             unsent_bytes: 0,
             reserved_bytes: 0,
-            places: BTreeMap::new(),
+            tickets: BTreeMap::new(),
             waiting: BTreeMap::new(),
             next_number: 0,
             passed_below: 0,
@@ -97,14 +97,14 @@ impl ResponseQueue {
 
     /// Returns how long a fetch may wait. One that never waits would never be in the broker at its turn.
     #[inline]
-    pub(super) fn wait_ms(&self, connection: ConnectionId, now: Instant, asked_ms: i32) -> u64 {
-        let asked_ms = u64::try_from(asked_ms).unwrap_or(0);
-        let is_passed_over = self.places.get(&connection).is_some_and(|place| {
-            place.number < self.passed_below && now <= place.refused.1.plus_millis(PAUSE_MS)
+    pub(super) fn wait_ms(&self, connection: ConnectionId, now: Instant, requested_ms: i32) -> u64 {
+        let requested_ms = u64::try_from(requested_ms).unwrap_or(0);
+        let is_passed_over = self.tickets.get(&connection).is_some_and(|ticket| {
+            ticket.number < self.passed_below && now <= ticket.rejected.1.plus_millis(PAUSE_MS)
         });
         match is_passed_over && !self.has_turn(connection) {
-            true => asked_ms.max(PASSED_WAIT_MS),
-            false => asked_ms,
+            true => requested_ms.max(PASSED_WAIT_MS),
+            false => requested_ms,
         }
     }
 
@@ -122,8 +122,8 @@ impl ResponseQueue {
 
     /// A connection without a place is behind all others.
     fn number(&self, connection: ConnectionId) -> u64 {
-        let place = self.places.get(&connection);
-        place.map_or(self.next_number, |place| place.number)
+        let ticket = self.tickets.get(&connection);
+        ticket.map_or(self.next_number, |ticket| ticket.number)
     }
 
     pub(super) const fn used_bytes(&self) -> usize {
@@ -155,24 +155,25 @@ impl ResponseQueue {
     /// Gives a place to a connection for which a small response is not enough, unless it has one.
     pub(super) fn join(&mut self, connection: ConnectionId, now: Instant) {
         self.on_shrunk(now);
-        let place = self.places.entry(connection).or_insert_with(|| {
+        let ticket = self.tickets.entry(connection).or_insert_with(|| {
             self.next_number += 1;
-            Place {
+            Ticket {
                 number: self.next_number - 1,
-                refused: (now, now),
+                rejected: (now, now),
                 large_batches: BTreeMap::new(),
             }
         });
-        let (first, last) = place.refused;
+        let (first, last) = ticket.rejected;
         let has_paused = last.plus_millis(PAUSE_MS) < now;
-        place.refused = (if has_paused { now } else { first }, now);
-        self.long_waits.on_refused(now, now.since(place.refused.0));
+        ticket.rejected = (if has_paused { now } else { first }, now);
+        self.long_waits
+            .on_rejected(now, now.since(ticket.rejected.0));
     }
 
     /// Follows [`Self::join`].
     pub(super) fn add_large_batch(&mut self, connection: ConnectionId, slot: SlotId, at: Offset) {
-        if let Some(place) = self.places.get_mut(&connection) {
-            place.large_batches.insert(slot, at);
+        if let Some(ticket) = self.tickets.get_mut(&connection) {
+            ticket.large_batches.insert(slot, at);
         }
     }
 
@@ -182,14 +183,14 @@ impl ResponseQueue {
         slot: SlotId,
         at: Offset,
     ) -> bool {
-        let place = self.places.get(&connection);
-        place.is_some_and(|place| place.large_batches.get(&slot) == Some(&at))
+        let ticket = self.tickets.get(&connection);
+        ticket.is_some_and(|ticket| ticket.large_batches.get(&slot) == Some(&at))
     }
 
     /// Follows [`Self::join`], if the request stays in the broker. [`Self::take_next`] returns it at its turn.
     pub(super) fn wait(&mut self, connection: ConnectionId, waiter: Waiter) {
-        if let Some(place) = self.places.get(&connection) {
-            self.waiting.insert(place.number, (connection, waiter));
+        if let Some(ticket) = self.tickets.get(&connection) {
+            self.waiting.insert(ticket.number, (connection, waiter));
         }
     }
 
@@ -203,8 +204,8 @@ impl ResponseQueue {
 
     /// Gives up a connection's place.
     pub(super) fn leave(&mut self, connection: ConnectionId) {
-        if let Some(place) = self.places.remove(&connection) {
-            self.waiting.remove(&place.number);
+        if let Some(ticket) = self.tickets.remove(&connection) {
+            self.waiting.remove(&ticket.number);
         }
     }
 
@@ -258,7 +259,7 @@ impl ResponseQueue {
     pub(super) fn is_too_small(&mut self, now: Instant) -> bool {
         // A request that waits in the broker is not refused again.
         if let Some((connection, _)) = self.waiting.values().next() {
-            (self.long_waits).on_refused(now, now.since(self.places[connection].refused.0));
+            (self.long_waits).on_rejected(now, now.since(self.tickets[connection].rejected.0));
         }
         self.long_waits.is_recent(now)
     }

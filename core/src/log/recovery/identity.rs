@@ -118,7 +118,7 @@ impl Recovery {
             let name = file_name(segment.base, FileKind::Log);
             let (from, to) = (env.dir.join(&name), env.dir.join(&(name + ".stray")));
             if segment.log > 0 {
-                env.emit(Event::TailCut {
+                env.emit(Event::TailTruncated {
                     partition: env.partition.clone(),
                     file: from.clone(),
                     at: 0,

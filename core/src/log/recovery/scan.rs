@@ -471,7 +471,7 @@ impl Recovery {
             self.is_recovered = false;
         }
         if lost > 0 && self.stop_at.is_none() {
-            w.env.emit(Event::TailCut {
+            w.env.emit(Event::TailTruncated {
                 partition: w.env.partition.clone(),
                 file: path,
                 at: len,

@@ -257,7 +257,7 @@ fn crash_during_a_truncation_inside_a_batch_leaves_a_log_that_opens() {
             let crashed = OpenHint {
                 clean: false,
                 recovery_point: retained.max(host.log.recovery_point()),
-                synced: retained.max(host.log.synced_mark()),
+                synced: retained.max(host.log.flushed_checkpoint()),
                 ..hint
             };
             let host = open(host.disk, crashed, Integrity::default());

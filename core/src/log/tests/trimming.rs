@@ -346,13 +346,16 @@ fn crash_at_every_operation_of_a_full_truncation_is_recoverable() {
         host.flush_all();
         host.order = Some(Draw(budget + 1));
         host.with(|log, cx| log.truncate_fully_and_start_at(cx, 500));
-        assert_eq!((host.log.recovery_point(), host.log.synced_mark()), (0, 0));
+        assert_eq!(
+            (host.log.recovery_point(), host.log.flushed_checkpoint()),
+            (0, 0)
+        );
         host.budget = budget;
         let is_complete = host.run();
         for keep in [Keep::All, Keep::None, Keep::Some(budget * 7 + 3)] {
             let hint = OpenHint {
                 recovery_point: host.log.recovery_point(),
-                synced: host.log.synced_mark(),
+                synced: host.log.flushed_checkpoint(),
                 ..fresh()
             };
             let mut disk = host.disk.clone();
@@ -374,11 +377,14 @@ fn full_truncation_resets_the_checkpoints_until_it_is_flushed() {
     host.with(|log, cx| log.truncate_fully_and_start_at(cx, 500));
     host.run();
     assert!(host.log.needs_flush());
-    assert_eq!((host.log.recovery_point(), host.log.synced_mark()), (0, 0));
+    assert_eq!(
+        (host.log.recovery_point(), host.log.flushed_checkpoint()),
+        (0, 0)
+    );
     host.flush_all();
     assert!(!host.log.is_emptying());
     assert_eq!(
-        (host.log.recovery_point(), host.log.synced_mark()),
+        (host.log.recovery_point(), host.log.flushed_checkpoint()),
         (500, 500)
     );
 }
@@ -418,7 +424,7 @@ fn log_that_begins_below_deleted_segments_keeps_its_records_over_a_restart() {
         let hint = OpenHint {
             log_start: 20,
             recovery_point: host.log.recovery_point(),
-            synced: host.log.synced_mark(),
+            synced: host.log.flushed_checkpoint(),
             ..fresh()
         };
         let mut disk = host.disk;
@@ -486,7 +492,7 @@ fn leader_epoch_is_checkpointed_with_its_first_batch() {
     host.flush_all();
     assert_eq!(host.log.epoch_end(Epoch(2)), Some((Epoch(2), end)));
     assert!(!host.log.epochs_recorded());
-    assert_eq!(host.log.synced_mark(), end);
+    assert_eq!(host.log.flushed_checkpoint(), end);
     let batch = AppendBatch::split(&batch(0)).unwrap();
     host.with(|log, cx| log.append(cx, batch, Epoch(2)))
         .unwrap();

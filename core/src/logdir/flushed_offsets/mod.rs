@@ -29,7 +29,7 @@ use bytes::Bytes;
 
 use self::line::{LINE_BYTES, decode, encode};
 pub(crate) use self::rewrite::FlushedOffsetsRewrite;
-use super::files::SYNCED_MARKS;
+use super::files::FLUSHED_OFFSETS_FILE;
 use crate::{
     deadline::earliest,
     ids::{Offset, TopicIdPartition, Uuid},
@@ -94,7 +94,7 @@ impl FlushedOffsets {
     pub fn new(owner: Owner, root: &FilePath) -> Self {
         Self {
             owner,
-            path: root.join(SYNCED_MARKS),
+            path: root.join(FLUSHED_OFFSETS_FILE),
             file: Handle::Closed,
             lines: Vec::new(),
             line_indexes: BTreeMap::new(),

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::{
-    logdir::{StartError, files::SYNCED_MARKS},
+    logdir::{StartError, files::FLUSHED_OFFSETS_FILE},
     storage::{
         Completion, FaultKind, FileId, FileOp, FilePath, Generation, OpId, Owner, StorageQueue,
         SyncTarget, WriteData,
@@ -35,7 +35,7 @@ impl FlushedOffsetsRewrite {
         root: &FilePath,
         content: Bytes,
     ) -> Self {
-        let (file, path) = (storage.new_file(), root.join(SYNCED_MARKS));
+        let (file, path) = (storage.new_file(), root.join(FLUSHED_OFFSETS_FILE));
         let open = FileOp::Open {
             file,
             path: path.clone(),

@@ -287,7 +287,10 @@ fn lowered_offset_is_reported_only_once_durable() {
     );
     checkpoint.on_timeout(&mut storage, Instant::ORIGIN);
     assert_eq!(perform(&mut checkpoint, &mut storage, &mut file), (0, 1));
-    assert_eq!(checkpoint.take_lowered(), [TopicIdPartition::new(ORDERS, 0)]);
+    assert_eq!(
+        checkpoint.take_lowered(),
+        [TopicIdPartition::new(ORDERS, 0)]
+    );
     checkpoint.advance(ORDERS, 0, 70);
     assert_eq!(checkpoint.get(ORDERS, 0), 70);
 }
@@ -297,7 +300,13 @@ fn offset_that_is_not_higher_needs_no_lowering() {
     let mut checkpoint = loaded(&two_offsets());
     checkpoint.lower(ORDERS, 0, 12);
     checkpoint.lower(PAYMENTS, 5, 0);
-    assert_eq!(checkpoint.take_lowered(), [TopicIdPartition::new(ORDERS, 0), TopicIdPartition::new(PAYMENTS, 5)]);
+    assert_eq!(
+        checkpoint.take_lowered(),
+        [
+            TopicIdPartition::new(ORDERS, 0),
+            TopicIdPartition::new(PAYMENTS, 5)
+        ]
+    );
     assert!(checkpoint.take_lowered().is_empty());
 }
 
@@ -320,7 +329,10 @@ fn failed_write_of_a_lowered_offset_is_retried() {
     assert!(checkpoint.take_lowered().is_empty());
     checkpoint.on_timeout(&mut storage, retry);
     perform(&mut checkpoint, &mut storage, &mut file);
-    assert_eq!(checkpoint.take_lowered(), [TopicIdPartition::new(ORDERS, 0)]);
+    assert_eq!(
+        checkpoint.take_lowered(),
+        [TopicIdPartition::new(ORDERS, 0)]
+    );
 }
 
 #[test]

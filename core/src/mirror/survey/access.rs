@@ -104,12 +104,12 @@ pub(super) enum SourceAccess {
 enum Listing {
     NoAuthorizer,
     Acls(Acls),
-    Refused(String),
+    Rejected(String),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Access {
-    asked: usize,
+    requested: usize,
     listings: Vec<Listing>,
     origin: Option<AclOrigin>,
     without_acl: Option<WithoutAcl>,
@@ -118,14 +118,14 @@ pub(super) struct Access {
 impl Access {
     pub(super) fn queue_jobs(&mut self, first: NodeId, second: Option<NodeId>, queue: &mut Queue) {
         for node in std::iter::once(first).chain(second) {
-            self.asked += 1;
+            self.requested += 1;
             queue.push(node, Job::Access(AccessJob::Acls));
         }
     }
 
     pub(super) fn on_unsupported(&mut self) {
         let reason = "the source does not support DescribeAcls".to_owned();
-        self.listings.push(Listing::Refused(reason));
+        self.listings.push(Listing::Rejected(reason));
     }
 
     /// Returns `None` if the response is malformed.
@@ -171,7 +171,7 @@ impl Access {
     /// `is_restricted` says that the source has shown the link's user to lack some right.
     pub(super) fn finish(mut self, is_restricted: bool, reading: &mut Reading) -> SourceAccess {
         // The survey has noted each lost request.
-        let is_complete = self.listings.len() == self.asked;
+        let is_complete = self.listings.len() == self.requested;
         let Some(listing) = self.listings.pop().filter(|_| is_complete) else {
             return SourceAccess::Unknown;
         };
@@ -184,7 +184,7 @@ impl Access {
 
         match (listing, self.origin.zip(self.without_acl)) {
             (Listing::NoAuthorizer, _) => SourceAccess::Open,
-            (Listing::Refused(reason), _) => SourceAccess::Unreadable(reason),
+            (Listing::Rejected(reason), _) => SourceAccess::Unreadable(reason),
             (Listing::Acls(_), None) => SourceAccess::Unknown,
             (Listing::Acls(acls), Some((origin, without_acl))) => SourceAccess::Guarded(Guarded {
                 acls,
@@ -205,16 +205,16 @@ impl Listing {
             ErrorCode::SecurityDisabled => return Self::NoAuthorizer,
             ErrorCode::ClusterAuthorizationFailed => {
                 let reason = "give the link's user Describe on the source's cluster";
-                return Self::Refused(reason.to_owned());
+                return Self::Rejected(reason.to_owned());
             }
-            code => return Self::Refused(format!("the source responds with {code}")),
+            code => return Self::Rejected(format!("the source responds with {code}")),
         }
 
         let mut acls = Acls::default();
         for resource in &response.resources {
             // Nothing says to which resources such an ACL applies.
             if !matches!(resource.pattern_type, LITERAL | PREFIXED) {
-                return Self::Refused("one has an unknown pattern type".to_owned());
+                return Self::Rejected("one has an unknown pattern type".to_owned());
             }
             for entry in &resource.acls {
                 let acl = Acl {
@@ -250,12 +250,12 @@ fn probes(acls: &Acls) -> Vec<String> {
 /// Kafka lists the two settings only if they are set, and hides their values. But only a super user can see a resource without an
 /// ACL where the setting is false, so for any other user, those that it sees are open.
 fn without_acl(results: &[DescribeConfigsResult]) -> Option<WithoutAcl> {
-    let refusals = [
+    let rejections = [
         ErrorCode::ClusterAuthorizationFailed,
         ErrorCode::TopicAuthorizationFailed,
     ];
-    let is_refused = |code| results.iter().any(|it| it.error_code == code);
-    let is_restricted = refusals.map(ErrorCode::code).into_iter().any(is_refused);
+    let is_rejected = |code| results.iter().any(|it| it.error_code == code);
+    let is_restricted = rejections.map(ErrorCode::code).into_iter().any(is_rejected);
 
     let broker = (results.iter()).find(|it| it.resource_type == ResourceKind::Broker.code())?;
     let is_listed = broker.error_code == 0;
@@ -282,7 +282,7 @@ mod tests {
             (vec![none()], false),
         ] {
             let access = Access {
-                asked: 2,
+                requested: 2,
                 listings,
                 origin: Some(AclOrigin {
                     is_seedlog: false,

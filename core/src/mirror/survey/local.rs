@@ -28,7 +28,7 @@ pub(super) struct LocalCalls {
     /// The coordinators when the brokers were asked.
     coordinators: Option<Coordinators>,
     vacating: Option<u64>,
-    registry_refusal: Option<String>,
+    registry_rejection: Option<String>,
 }
 
 impl LocalCalls {
@@ -65,7 +65,7 @@ impl LocalCalls {
                 Some(ResponseBody::ReadShareGroupState(body)) => Command::outcome(body),
                 _ => None,
             };
-            self.registry_refusal = match outcome {
+            self.registry_rejection = match outcome {
                 Some(outcome) => outcome.err().map(|error| error.message),
                 None => Some("The registry here does not respond.".to_owned()),
             };
@@ -78,8 +78,8 @@ impl LocalCalls {
         self.groups.take().filter(|_| is_complete)
     }
 
-    pub(super) const fn take_registry_refusal(&mut self) -> Option<String> {
-        self.registry_refusal.take()
+    pub(super) const fn take_registry_rejection(&mut self) -> Option<String> {
+        self.registry_rejection.take()
     }
 
     pub(super) fn is_waiting(&self) -> bool {

@@ -70,7 +70,7 @@ enum Step {
     Connecting,
     Groups,
     Offsets,
-    Topics { asked: NodeId },
+    Topics { requested: NodeId },
     Configs,
     Vacating,
     Securing { until: Instant },
@@ -258,15 +258,15 @@ impl Survey {
             (Step::Offsets, Some(any)) => {
                 self.groups.finish(reading);
                 queue.push(any, Job::Topics);
-                Step::Topics { asked: any }
+                Step::Topics { requested: any }
             }
-            (Step::Topics { asked }, Some(any)) => {
+            (Step::Topics { requested }, Some(any)) => {
                 self.topics
                     .queue_config_jobs(any, queue, host.env.io.planted);
                 if !link.phase.is_stopped() {
                     let mut others = std::iter::once(any).chain(self.alive.iter().copied());
                     self.access
-                        .queue_jobs(asked, others.find(|it| *it != asked), queue);
+                        .queue_jobs(requested, others.find(|it| *it != requested), queue);
                 }
                 Step::Configs
             }
@@ -332,7 +332,7 @@ impl Survey {
 
     fn after_vacating(&mut self, now: Instant) -> Step {
         let reading = &mut self.reading;
-        if let Some(reason) = self.local.take_registry_refusal() {
+        if let Some(reason) = self.local.take_registry_rejection() {
             self.topics.withdraw(registry::TOPIC, &reason, reading);
             self.protection.forget(registry::TOPIC);
         }

@@ -5,7 +5,27 @@
 use std::collections::BTreeMap;
 
 use super::{Job, Queue, Reading, access::OPEN_WITHOUT_ACL, configs::note_default, topics::Topics};
-use crate::{client::source::{SourceClient, SourceResponse}, config::broker_keys, controller::image::ResourceKind, ids::{Epoch, NodeId, Offset, TopicPartition}, mirror::{Host, batches, notes::Notes, requests::{self, EARLIEST, LATEST}}, planted::PlantedSet, protocol::{messages::{DescribeConfigsRequestData, DescribeConfigsResource, DescribeLogDirsRequestData}, private::linking::{FailureKind, NoteKind, TopicSize, TopicSizes}, source_fetch::{SourceFetch, TOPIC_ID_SINCE}, text}, time::Instant};
+use crate::{
+    client::source::{SourceClient, SourceResponse},
+    config::broker_keys,
+    controller::image::ResourceKind,
+    ids::{Epoch, NodeId, Offset, TopicPartition},
+    mirror::{
+        Host, batches,
+        notes::Notes,
+        requests::{self, EARLIEST, LATEST},
+    },
+    planted::PlantedSet,
+    protocol::{
+        messages::{
+            DescribeConfigsRequestData, DescribeConfigsResource, DescribeLogDirsRequestData,
+        },
+        private::linking::{FailureKind, NoteKind, TopicSize, TopicSizes},
+        source_fetch::{SourceFetch, TOPIC_ID_SINCE},
+        text,
+    },
+    time::Instant,
+};
 
 /// Each partition costs a request, so beyond this many, each topic gets an equal share, and at least one.
 const SAMPLED_PARTITIONS_MAX: usize = 2_000;

@@ -72,7 +72,7 @@ impl Fuzz {
             version: API.1,
             body: body.clone(),
             timeout_ms: u64::try_from(self.below(3_000)).unwrap(),
-            answer_bytes_max: 64,
+            response_bytes_max: 64,
         };
         self.calls.insert(id, (node, body, None));
         self.peers.call(at(self.now), node, lane, CallId(id), call);
@@ -179,7 +179,7 @@ impl Fuzz {
                 }
             }
         }
-        while let Some(CallResult { id, node, outcome }) = self.peers.poll_answer() {
+        while let Some(CallResult { id, node, outcome }) = self.peers.poll_result() {
             let (requested, body, end) = self
                 .calls
                 .get_mut(&id.0)
@@ -203,7 +203,7 @@ impl Fuzz {
             .filter(|(_, _, end)| end.is_none())
             .count();
         let counted: usize = (0..NODES)
-            .flat_map(|node| Lane::ALL.map(|lane| self.peers.unanswered(NodeId(node), lane)))
+            .flat_map(|node| Lane::ALL.map(|lane| self.peers.pending(NodeId(node), lane)))
             .sum();
         assert_eq!(open, counted, "no call is forgotten");
         // Each link has one connection at most.

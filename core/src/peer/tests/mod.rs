@@ -34,7 +34,7 @@ fn call(body: &'static [u8]) -> Call {
         version: API.1,
         body: Bytes::from_static(body),
         timeout_ms: 1_000,
-        answer_bytes_max: 64,
+        response_bytes_max: 64,
     }
 }
 
@@ -75,7 +75,7 @@ fn sent(peers: &mut Peers, on: ConnectionId) -> Vec<(i32, Bytes)> {
 }
 
 fn ends(peers: &mut Peers) -> Vec<(u64, Result<Bytes, CallError>)> {
-    let results = std::iter::from_fn(|| peers.poll_answer());
+    let results = std::iter::from_fn(|| peers.poll_result());
     results
         .map(|response| {
             assert_eq!(response.node, TWO);
@@ -116,11 +116,11 @@ fn call_connects_is_sent_and_completes() {
         sent(&mut peers, connection),
         [(0, Bytes::from_static(b"vote"))]
     );
-    assert_eq!(peers.unanswered(TWO, Lane::Quorum), 1);
+    assert_eq!(peers.pending(TWO, Lane::Quorum), 1);
     peers.on_frame(at(2), connection, &response(0, b"yes"));
     assert_eq!(ends(&mut peers), [(1, Ok(Bytes::from_static(b"yes")))]);
     assert_eq!(
-        (peers.unanswered(TWO, Lane::Quorum), peers.deadline()),
+        (peers.pending(TWO, Lane::Quorum), peers.deadline()),
         (0, None)
     );
     peers.call(at(3), TWO, Lane::Quorum, CallId(2), call(b"again"));
@@ -159,7 +159,7 @@ fn calls_beyond_the_limit_in_flight_wait_their_turn() {
 fn call_that_cannot_be_queued_is_rejected_at_once() {
     let mut peers = peers();
     peers.call(at(0), NodeId(9), Lane::Quorum, CallId(0), call(b"x"));
-    let rejected = peers.poll_answer().unwrap();
+    let rejected = peers.poll_result().unwrap();
     assert_eq!(
         (rejected.node, rejected.outcome),
         (NodeId(9), Err(CallError::NoAddress))

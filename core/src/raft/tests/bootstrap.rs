@@ -292,7 +292,7 @@ fn new_identity_takes_over_only_an_interrupted_bootstrap() {
         let mut host = world.start(stranger());
         host.settle(&mut world);
         assert_eq!(host.fatal, None, "after {ops} operations");
-        assert!(host.events.contains(&RaftEvent::Founding));
+        assert!(host.events.contains(&RaftEvent::Bootstrapping));
         assert_eq!(host.raft.high_watermark(), 0, "the identity is not durable");
         host.identity_written(&mut world);
         host.settle(&mut world);

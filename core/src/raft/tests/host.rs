@@ -344,7 +344,7 @@ impl Host {
                     .write_snapshot(&mut context(world, &mut self.storage), *at, state);
             }
             RaftEvent::Fatal { message } => self.fatal = Some(message.clone()),
-            RaftEvent::Founding
+            RaftEvent::Bootstrapping
             | RaftEvent::LostLeadership { .. }
             | RaftEvent::LeaderChanged { .. } => {}
             RaftEvent::Warning { message } => panic!("{message}"),

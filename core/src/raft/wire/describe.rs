@@ -17,7 +17,7 @@ use super::{PARTITION, TOPIC, listeners, only, text, topic};
 
 /// Returns whether a DescribeQuorum request is for the metadata partition.
 #[must_use]
-pub fn asks_for_metadata_quorum(request: &wire_request::DescribeQuorumRequestData) -> bool {
+pub fn requests_metadata_quorum(request: &wire_request::DescribeQuorumRequestData) -> bool {
     let partition = only(
         &request.topics,
         |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),

@@ -3,8 +3,8 @@
 use crate::{
     ids::{Epoch, NodeId},
     protocol::messages::quorum::{
-        begin_quorum_epoch_request as begin, begin_quorum_epoch_response as begin_answer,
-        end_quorum_epoch_request as end, end_quorum_epoch_response as end_answer,
+        begin_quorum_epoch_request as begin, begin_quorum_epoch_response as begin_response,
+        end_quorum_epoch_request as end, end_quorum_epoch_response as end_response,
         vote_request as vote, vote_response,
     },
     raft::{
@@ -220,8 +220,8 @@ fn leader(id: i32, leader_epoch: i32) -> Result<(NodeId, Epoch), WireFault> {
 pub fn begin_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
-) -> begin_answer::BeginQuorumEpochResponseData {
-    election_response!(begin_answer::BeginQuorumEpochResponseData, reply, leader)
+) -> begin_response::BeginQuorumEpochResponseData {
+    election_response!(begin_response::BeginQuorumEpochResponseData, reply, leader)
 }
 
 /// Reads a BeginQuorumEpoch response.
@@ -229,7 +229,7 @@ pub fn begin_response(
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
 pub fn read_begin_response(
-    data: &begin_answer::BeginQuorumEpochResponseData,
+    data: &begin_response::BeginQuorumEpochResponseData,
 ) -> Result<PeerReply, WireFault> {
     let partition = metadata_partition!(data).ok();
     let head = response_head!(data, partition);
@@ -299,8 +299,8 @@ pub fn read_end_request(
 pub fn end_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
-) -> end_answer::EndQuorumEpochResponseData {
-    election_response!(end_answer::EndQuorumEpochResponseData, reply, leader)
+) -> end_response::EndQuorumEpochResponseData {
+    election_response!(end_response::EndQuorumEpochResponseData, reply, leader)
 }
 
 /// Reads an EndQuorumEpoch response.
@@ -308,7 +308,7 @@ pub fn end_response(
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
 pub fn read_end_response(
-    data: &end_answer::EndQuorumEpochResponseData,
+    data: &end_response::EndQuorumEpochResponseData,
 ) -> Result<PeerReply, WireFault> {
     let partition = metadata_partition!(data).ok();
     let head = response_head!(data, partition);

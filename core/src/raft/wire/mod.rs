@@ -15,7 +15,7 @@ use crate::{
 };
 
 pub use self::{
-    describe::{asks_for_metadata_quorum, describe_quorum_response, unknown_quorum},
+    describe::{describe_quorum_response, requests_metadata_quorum, unknown_quorum},
     elections::{
         begin_request, begin_response, end_request, end_response, read_begin_request,
         read_begin_response, read_end_request, read_end_response, read_vote_request,

@@ -32,7 +32,7 @@ pub struct PeerCall {
 impl PeerCall {
     /// Decodes a request from a controller listener; `None` if it is not a Raft request.
     ///
-    /// A Fetch there is always for the metadata log. Respond to an invalid request with [`Self::refuse`].
+    /// A Fetch there is always for the metadata log. Respond to an invalid request with [`Self::reject`].
     #[must_use]
     pub fn read(
         version: i16,
@@ -71,7 +71,7 @@ impl PeerCall {
     /// # Errors
     ///
     /// Returns an [`EncodeError`] when the response does not fit a frame.
-    pub fn answer(
+    pub fn encode_reply(
         self,
         reply: &PeerReply,
         leader_at: Option<&Endpoint>,
@@ -119,8 +119,8 @@ impl PeerCall {
     /// # Errors
     ///
     /// Returns an [`EncodeError`] for a version that is not served.
-    pub fn refuse(self, _fault: WireFault) -> Result<Frame, EncodeError> {
-        self.answer(&self.rejection(ErrorCode::InvalidRequest), None)
+    pub fn reject(self, _fault: WireFault) -> Result<Frame, EncodeError> {
+        self.encode_reply(&self.rejection(ErrorCode::InvalidRequest), None)
     }
 
     /// Returns a reply that has only this error.
@@ -263,7 +263,7 @@ mod tests {
                 host: "leader".into(),
                 port: 9093,
             };
-            let frame = whole(call.answer(&granted, Some(&at)).unwrap());
+            let frame = whole(call.encode_reply(&granted, Some(&at)).unwrap());
             let (id, data) = decode_response::<VoteRequestData>(version, &frame).unwrap();
             assert_eq!(id, 9);
             let reported = data.node_endpoints.iter();
@@ -297,12 +297,12 @@ mod tests {
             Part::Bytes(Bytes::from_static(b"one")),
             Part::Bytes(Bytes::from_static(b"two")),
         ]);
-        let answer = reply(ReplyBody::Fetch(FetchLogReply {
+        let encode_reply = reply(ReplyBody::Fetch(FetchLogReply {
             high_watermark: Some(42),
             log_start: 0,
             news: outcome,
         }));
-        let frame = whole(call.answer(&answer, None).unwrap());
+        let frame = whole(call.encode_reply(&encode_reply, None).unwrap());
         let (_, data) = decode_response::<FetchRequestData>(FETCH, &frame).unwrap();
         let records = data.responses[0].partitions[0].records.clone();
         assert_eq!(records, Some(Bytes::from_static(b"onetwo")));
@@ -313,7 +313,7 @@ mod tests {
         let invalid = ErrorCode::InvalidRequest.code();
         let code = |frame: Bytes, version| {
             let (call, request) = requested(&frame);
-            let error = whole(call.refuse(request.expect_err("a fault")).unwrap());
+            let error = whole(call.reject(request.expect_err("a fault")).unwrap());
             match call.api {
                 ApiKey::Vote => decode_response::<VoteRequestData>(version, &error)
                     .map(|(_, data)| data.error_code),

@@ -99,9 +99,9 @@ impl RemoteHistory {
         perform: PerformAll<'_>,
     ) -> Result<Option<Self>, RecoverError> {
         let keys = Keys::new(cluster_id);
-        let marks = list(perform, &keys.marks())?;
+        let markers = list(perform, &keys.markers())?;
         let of_kind = |kind: &RestorePointer| -> (Vec<_>, Vec<_>) {
-            marks
+            markers
                 .iter()
                 .filter_map(|it| Some((it.clone(), keys.parse_pointer(*kind, it)?)))
                 .collect()
@@ -153,10 +153,10 @@ impl RemoteHistory {
                     .is_some_and(|it| {
                         self.clusters
                             .iter()
-                            .all(|known| known.marks() != it.marks())
+                            .all(|known| known.markers() != it.markers())
                     })
             };
-            if let Some(pointer) = list(perform, &keys.marks())?.into_iter().find(is_other) {
+            if let Some(pointer) = list(perform, &keys.markers())?.into_iter().find(is_other) {
                 return Ok(Some(format!(
                     "while another restore reads them, as {pointer} shows"
                 )));
@@ -178,7 +178,7 @@ impl RemoteHistory {
         join(
             self.clusters[1..]
                 .iter()
-                .flat_map(|it| [it.segments(), it.backups(), it.marks()]),
+                .flat_map(|it| [it.segments(), it.backups(), it.markers()]),
         )
     }
 
@@ -315,7 +315,7 @@ impl RemoteHistory {
     fn check_sources(&self, perform: PerformAll<'_>) -> Result<(), RecoverError> {
         for keys in &self.clusters[1..] {
             // A source that was itself restored may have no segments of its own.
-            let is_restored = list(perform, &keys.marks())?
+            let is_restored = list(perform, &keys.markers())?
                 .iter()
                 .any(|it| keys.parse_pointer(RestorePointer::Source, it).is_some());
             let prefix = if is_restored {

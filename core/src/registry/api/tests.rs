@@ -45,7 +45,9 @@ impl Schema for Words {
     }
 
     fn incompatibilities(&self, writer: &Self) -> Result<Vec<String>, String> {
-        Ok(Vec::from_iter(writer.resolved.difference(&self.resolved).cloned()))
+        Ok(Vec::from_iter(
+            writer.resolved.difference(&self.resolved).cloned(),
+        ))
     }
 }
 

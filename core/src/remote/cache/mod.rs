@@ -72,7 +72,7 @@ struct Queued {
     range: Range<u64>,
     urgency: Urgency,
     since: Instant,
-    asked_at: Instant,
+    requested_at: Instant,
 }
 
 #[derive(Debug)]
@@ -144,9 +144,9 @@ impl<T: Clone> Cache<T> {
             range,
             urgency: Urgency::Reader,
             since: now,
-            asked_at: now,
+            requested_at: now,
         });
-        queued.asked_at = now;
+        queued.requested_at = now;
         if urgency > queued.urgency {
             queued.urgency = urgency;
             self.queue.retain(|other| *other != key);
@@ -204,7 +204,7 @@ impl<T: Clone> Cache<T> {
     /// Starts the first queued download if there is room for it, and returns its size.
     pub(crate) fn start_next(&mut self, now: Instant, store: &mut Store) -> Option<u64> {
         while let Some(&key) = self.queue.front()
-            && self.queued[&key].asked_at.plus_millis(IDLE_MS) < now
+            && self.queued[&key].requested_at.plus_millis(IDLE_MS) < now
         {
             self.queue.pop_front();
             self.queued.remove(&key);
@@ -219,7 +219,7 @@ impl<T: Clone> Cache<T> {
         let is_urgent = first.urgency == Urgency::First;
         let displaces = if is_urgent { Need::Held } else { Need::Overdue };
         if !self.make_room(now, counted(&range), displaces) {
-            self.long_waits.on_refused(now, now.since(since));
+            self.long_waits.on_rejected(now, now.since(since));
             return None;
         }
         self.queue.pop_front();

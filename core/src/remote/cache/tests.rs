@@ -25,7 +25,7 @@ impl Bench {
         }
     }
 
-    fn ask(&mut self, number: u64, blocks: u64, urgency: Urgency) -> bool {
+    fn request(&mut self, number: u64, blocks: u64, urgency: Urgency) -> bool {
         let result = (self.cache).load(self.now, key(number), 0..blocks * BLOCK, urgency);
         result.is_ok()
     }
@@ -51,7 +51,7 @@ impl Bench {
 
     fn full() -> Self {
         let mut bench = Self::new();
-        (0..4).for_each(|number| assert!(!bench.ask(number, 1, Urgency::Reader)));
+        (0..4).for_each(|number| assert!(!bench.request(number, 1, Urgency::Reader)));
         assert_eq!(bench.settle(), [0, 1, 2, 3]);
         bench
     }
@@ -78,7 +78,7 @@ fn key(number: u64) -> CacheKey {
 fn downloads_wait_in_order_until_a_reader_has_finished_its_block() {
     let mut bench = Bench::full();
     for number in [9, 8, 9] {
-        bench.ask(number, 1, Urgency::Reader);
+        bench.request(number, 1, Urgency::Reader);
     }
     bench.pass(5_000);
     assert_eq!(bench.settle(), [0, 1, 2, 3]);
@@ -91,8 +91,8 @@ fn downloads_wait_in_order_until_a_reader_has_finished_its_block() {
 #[test]
 fn large_download_is_not_overtaken_by_small_ones() {
     let mut bench = Bench::full();
-    bench.ask(8, 3, Urgency::Reader);
-    bench.ask(9, 1, Urgency::Reader);
+    bench.request(8, 3, Urgency::Reader);
+    bench.request(9, 1, Urgency::Reader);
     for (released, cached) in [(0, &[1, 2, 3][..]), (1, &[2, 3]), (2, &[3, 8])] {
         bench.cache.release(bench.now, &key(released));
         assert_eq!(bench.settle(), cached);
@@ -108,8 +108,8 @@ fn turn_ends_when_its_reader_has_left_or_after_half_a_minute_and_status_says_so(
         for number in [1, 2, 3, 8] {
             bench.cache.hold(bench.now, &key(number));
         }
-        bench.ask(8, 1, Urgency::Reader);
-        bench.ask(9, 1, Urgency::Reader);
+        bench.request(8, 1, Urgency::Reader);
+        bench.request(9, 1, Urgency::Reader);
         seen.push((bench.settle(), bench.cache.is_too_small(bench.now)));
     }
     assert_eq!(seen[0], (vec![0, 1, 2, 3], false));
@@ -130,25 +130,25 @@ fn read_ahead_takes_half_of_the_cache_and_yields_to_a_reader() {
     bench.pass(5_000);
     assert!(!bench.read_ahead(2), "it would displace another reader's");
 
-    bench.ask(9, 3, Urgency::Reader);
+    bench.request(9, 3, Urgency::Reader);
     assert_eq!(bench.settle(), [1, 9]);
 }
 
 #[test]
 fn new_leader_goes_first_and_a_read_of_cached_entries_queues_nothing() {
     let mut bench = Bench::full();
-    bench.ask(7, 1, Urgency::CachedOnly);
+    bench.request(7, 1, Urgency::CachedOnly);
     assert!(!bench.cache.has_queued());
 
-    bench.ask(8, 1, Urgency::Reader);
-    bench.ask(9, 1, Urgency::First);
+    bench.request(8, 1, Urgency::Reader);
+    bench.request(9, 1, Urgency::First);
     assert_eq!(bench.settle(), [1, 2, 3, 9]);
 }
 
 #[test]
 fn queued_download_that_nobody_asks_for_is_dropped_and_so_are_idle_entries() {
     let mut bench = Bench::full();
-    bench.ask(9, 1, Urgency::Reader);
+    bench.request(9, 1, Urgency::Reader);
     bench.pass(IDLE_MS + 1);
     bench.cache.drop_idle(bench.now);
     assert_eq!((bench.settle(), bench.cache.bytes()), (vec![], 0));
@@ -158,13 +158,13 @@ fn queued_download_that_nobody_asks_for_is_dropped_and_so_are_idle_entries() {
 #[test]
 fn failed_download_is_remembered_until_its_reader_has_skipped_it() {
     let mut bench = Bench::new();
-    bench.ask(0, 1, Urgency::Reader);
+    bench.request(0, 1, Urgency::Reader);
     bench.cache.start_next(bench.now, &mut bench.store);
     let request = bench.store.poll_request().unwrap();
     let result = (request.id, &Ok(Bytes::new()));
     (bench.cache).on_result(bench.now, &mut bench.store, result, |_, _| None);
 
-    bench.ask(9, 4, Urgency::Reader);
+    bench.request(9, 4, Urgency::Reader);
     assert_eq!(bench.settle(), [0]);
     bench.cache.release(bench.now, &key(0));
     assert_eq!(bench.settle(), [9]);
@@ -173,9 +173,9 @@ fn failed_download_is_remembered_until_its_reader_has_skipped_it() {
 #[test]
 fn urgent_downloads_do_not_displace_each_other_unread() {
     let mut bench = Bench::full();
-    bench.ask(8, 4, Urgency::First);
+    bench.request(8, 4, Urgency::First);
     assert_eq!(bench.settle(), [8]);
-    bench.ask(9, 4, Urgency::First);
+    bench.request(9, 4, Urgency::First);
     bench.cache.hold(bench.now, &key(8));
     assert_eq!(bench.settle(), [8]);
 
@@ -191,7 +191,7 @@ fn renewed_turn_outlasts_the_others() {
         (0..4).for_each(|number| bench.cache.hold(bench.now, &key(number)));
         bench.cache.renew(bench.now, &key(0));
     }
-    (6..10).for_each(|number| assert!(!bench.ask(number, 1, Urgency::Reader)));
+    (6..10).for_each(|number| assert!(!bench.request(number, 1, Urgency::Reader)));
     assert_eq!(bench.settle(), [0, 6, 7, 8]);
     assert!(bench.cache.is_queued(&key(9)));
 }
@@ -199,9 +199,9 @@ fn renewed_turn_outlasts_the_others() {
 #[test]
 fn follow_up_goes_before_other_readers_but_displaces_nothing() {
     let mut bench = Bench::full();
-    bench.ask(4, 1, Urgency::Reader);
+    bench.request(4, 1, Urgency::Reader);
     for number in [5, 6] {
-        bench.ask(number, 1, Urgency::Reader.of_follow_up());
+        bench.request(number, 1, Urgency::Reader.of_follow_up());
     }
     assert_eq!(bench.settle(), [0, 1, 2, 3]);
 

@@ -211,7 +211,7 @@ impl LogManager {
                     partition.name().partition,
                 ))
             {
-                let synced = partition.synced_mark();
+                let synced = partition.flushed_checkpoint();
                 self.flushed_offsets.advance(
                     partition.topic_id(),
                     partition.name().partition,
@@ -279,13 +279,15 @@ impl LogManager {
     }
 
     pub(super) fn high_watermark_checkpoint(env: &Env<'_>, partitions: &Partitions) -> Bytes {
-        let entries = Self::offsets(partitions, |_, partition| partition.high_watermark_mark());
+        let entries = Self::offsets(partitions, |_, partition| {
+            partition.high_watermark_checkpoint()
+        });
         encode(env, &entries)
     }
 
     pub(super) fn log_start_checkpoint(&self, env: &Env<'_>, partitions: &Partitions) -> Bytes {
         let entries = Self::offsets(partitions, |slot, partition| {
-            let start = partition.log_start_mark();
+            let start = partition.log_start_checkpoint();
             self.log_starts
                 .moved(slot)
                 .map_or(start, |moved| moved.max(start))

@@ -65,7 +65,7 @@ impl LogManager {
         for (name, offset) in high_watermarks.unwrap_or_default() {
             self.checkpointed.entry(name).or_default().high_watermark = offset;
         }
-        if let Some(flushed_offsets) = found.synced_marks.take() {
+        if let Some(flushed_offsets) = found.flushed_offsets_file.take() {
             self.flushed_offsets.load(&flushed_offsets);
         }
         self.found = found;

@@ -296,7 +296,7 @@ impl LogManager {
         {
             busy = true;
             partitions.with(&mut env.io, slot, |partition, log, effects| {
-                partition.cut(log, effects);
+                partition.truncate(log, effects);
             });
         }
         busy

@@ -260,9 +260,9 @@ impl LogManager {
         let id = random_id(env.rng);
         let to = self.root.join(&set_aside_name(&name, id, suffix));
         if !is_empty {
-            env.emit(Event::FolderPutAside {
+            env.emit(Event::DirectorySetAside {
                 partition: name.clone(),
-                folder: to.clone(),
+                directory: to.clone(),
                 topic_id: owner,
             });
         }

@@ -18,18 +18,18 @@ pub enum PartitionAction {
     /// Stop fetching for this replica.
     Unfollow,
     /// Wake the fetcher: [`Partition::readiness`](super::Partition::readiness) has changed.
-    Ask,
-    /// Send AlterPartition, and pass the response to [`Partition::on_isr_answer`](super::Partition::on_isr_answer).
+    WakeFetcher,
+    /// Send AlterPartition, and pass the response to [`Partition::on_isr_response`](super::Partition::on_isr_response).
     ProposeIsr(IsrProposal),
     /// Durably checkpoint [`Partition::recovery_point`](super::Partition::recovery_point) and
-    /// [`Partition::synced_mark`](super::Partition::synced_mark), which are now at most this offset. Then call
-    /// [`Partition::cut`](super::Partition::cut).
+    /// [`Partition::flushed_checkpoint`](super::Partition::flushed_checkpoint), which are now at most this offset. Then call
+    /// [`Partition::truncate`](super::Partition::truncate).
     LowerRecoveryPoint(Offset),
-    /// The log has a new start. Durably checkpoint [`Partition::log_start_mark`](super::Partition::log_start_mark), then call
+    /// The log has a new start. Durably checkpoint [`Partition::log_start_checkpoint`](super::Partition::log_start_checkpoint), then call
     /// [`Partition::start_is_durable`](super::Partition::start_is_durable).
     KeepLogStart,
     /// The checkpointed high watermark may exceed the log end. Durably lower it to
-    /// [`Partition::high_watermark_mark`](super::Partition::high_watermark_mark), then call
+    /// [`Partition::high_watermark_checkpoint`](super::Partition::high_watermark_checkpoint), then call
     /// [`Partition::high_watermark_is_durable`](super::Partition::high_watermark_is_durable).
     KeepHighWatermark,
     /// Wake the followers' delayed fetches: the log has grown.

@@ -39,7 +39,10 @@ impl FlushState {
         effects: &mut Effects,
     ) {
         let covered = self.in_flight.unwrap_or_else(|| log.flushed_end());
-        if settings.rule == FlushPolicy::Durable || !log.is_open() || log.written_end() <= covered {
+        if settings.flush_policy == FlushPolicy::Durable
+            || !log.is_open()
+            || log.written_end() <= covered
+        {
             self.oldest = None;
             return;
         }

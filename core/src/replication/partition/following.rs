@@ -243,7 +243,7 @@ impl Partition {
     }
 
     /// Performs the pending truncation. The recovery-point checkpoint must already be durably lowered.
-    pub fn cut(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+    pub fn truncate(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         let Role::Following(following) = &mut self.role else {
             return;
         };
@@ -262,7 +262,7 @@ impl Partition {
         // The removal of a producer snapshot makes a restart inside a batch fail, so the retry must not fetch another one. Such
         // a start has no remote records below it.
         following.has_producers = !restart.is_empty();
-        let old_start = self.log_start_mark();
+        let old_start = self.log_start_checkpoint();
         if !restart.is_empty() {
             self.restart_with(log, truncation.to, restart);
         } else if truncation.empties(&self.log) {
@@ -273,9 +273,9 @@ impl Partition {
             self.checkpoints.on_truncation(truncation.to, false);
         }
         // A fetch from the new start acknowledges that offset, so the start must survive a crash first.
-        if self.log_start_mark() != old_start {
+        if self.log_start_checkpoint() != old_start {
             self.checkpoints
-                .on_start_moved(old_start, self.high_watermark_mark());
+                .on_start_moved(old_start, self.high_watermark_checkpoint());
             effects.actions.push(PartitionAction::KeepLogStart);
         }
         self.settle(log, effects);
@@ -386,7 +386,7 @@ impl Partition {
 
     fn reject_payload(&mut self, log: &LogContext<'_>, fault: PayloadFault, effects: &mut Effects) {
         if let Some(leader) = self.following() {
-            effects.events.push(Event::PayloadRefused {
+            effects.events.push(Event::PayloadRejected {
                 partition: self.name.clone(),
                 leader,
                 fault,
@@ -422,7 +422,7 @@ impl Partition {
         if let Role::Following(following) = &mut self.role
             && following.report_readiness(readiness)
         {
-            effects.actions.push(PartitionAction::Ask);
+            effects.actions.push(PartitionAction::WakeFetcher);
         }
     }
 }

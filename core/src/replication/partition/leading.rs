@@ -23,7 +23,7 @@ impl Partition {
         }
         self.log.limit_removal_offset();
         self.handover.on_elected(self.log.end());
-        let flush_policy = self.settings.rule;
+        let flush_policy = self.settings.flush_policy;
         let leadership = Leadership::new(
             &self.assignment,
             self.log.end(),
@@ -126,21 +126,21 @@ impl Partition {
     }
 
     /// Handles the controller's response to a proposal. Only the proposal in flight affects the ISR.
-    pub fn on_isr_answer(
+    pub fn on_isr_response(
         &mut self,
         log: &mut LogContext<'_>,
         settled: SettledProposal,
         effects: &mut Effects,
     ) {
         if settled.error != ErrorCode::None {
-            effects.events.push(Event::IsrRefused {
+            effects.events.push(Event::IsrRejected {
                 partition: self.name.clone(),
                 epoch: settled.id.leader_epoch,
                 error: settled.error,
             });
         }
         if let Role::Leading(leadership, _) = &mut self.role {
-            leadership.on_response(settled.id, settled.answer, log.now.instant);
+            leadership.on_response(settled.id, settled.response, log.now.instant);
         }
         self.settle(log, effects);
     }

@@ -239,8 +239,9 @@ impl Partition {
     /// epoch.
     pub fn set_settings(&mut self, settings: Arc<TopicSettings>, effects: &mut Effects) {
         self.log.set_config(Arc::clone(&settings.log));
-        let durable = settings.rule == FlushPolicy::Durable && self.settings.rule != settings.rule;
-        match (&mut self.role, settings.rule) {
+        let durable = settings.flush_policy == FlushPolicy::Durable
+            && self.settings.flush_policy != settings.flush_policy;
+        match (&mut self.role, settings.flush_policy) {
             (Role::Leading(leadership, _), FlushPolicy::Replicated) => {
                 leadership.weaken_flush_policy()
             }
@@ -351,7 +352,8 @@ impl Partition {
         if self.state == PartitionState::Open {
             self.log.write_indexes(log);
             self.log.shrink_if_idle();
-            effects.dirty |= self.settings.rule == FlushPolicy::Durable && self.log.needs_flush();
+            effects.dirty |=
+                self.settings.flush_policy == FlushPolicy::Durable && self.log.needs_flush();
             self.settle(log, effects);
         }
     }
@@ -377,7 +379,7 @@ impl Partition {
             Role::Following(_) => self.advance_follower(log, effects),
         }
         if self.state == PartitionState::Open {
-            effects.synced |= self.checkpoints.report_flushed(self.synced_mark());
+            effects.synced |= self.checkpoints.report_flushed(self.flushed_checkpoint());
             effects.dirty |= self.log.is_emptying() && self.log.needs_flush();
         }
         let (waits, now) = (self.awaits_flush(), log.now.instant);
@@ -394,12 +396,12 @@ impl Partition {
                 self.handover.on_written();
                 // A follower fetches again only once the whole response is stored, so a partial fsync gains nothing.
                 let is_part = self.following().is_some() && self.is_writing();
-                effects.dirty |= self.settings.rule == FlushPolicy::Durable && !is_part;
+                effects.dirty |= self.settings.flush_policy == FlushPolicy::Durable && !is_part;
                 self.take_role(log, effects);
             }
             // Under `durable` the next append's fsync covers these files, but the cleaner cannot wait for it.
             LogEvent::SealWritten => {
-                effects.dirty |= self.settings.rule == FlushPolicy::Replicated
+                effects.dirty |= self.settings.flush_policy == FlushPolicy::Replicated
                     || self.settings.log.cleanup_policy.compact;
             }
             LogEvent::AppendFailed { from, fault } => {
@@ -430,7 +432,7 @@ impl Partition {
             LogEvent::Notice(event) => {
                 // As in Kafka, a sealed segment is fsynced under any policy, so that recovery skips it. If the write in flight
                 // needs an fsync too, one covers both.
-                let waits = self.settings.rule == FlushPolicy::Durable && self.is_writing();
+                let waits = self.settings.flush_policy == FlushPolicy::Durable && self.is_writing();
                 effects.dirty |= matches!(event, Event::SegmentRolled { .. }) && !waits;
                 effects.events.push(event);
             }
@@ -442,7 +444,7 @@ impl Partition {
             }
             LogEvent::Truncated { .. } => {
                 effects.dirty |=
-                    self.settings.rule == FlushPolicy::Durable && self.log.needs_flush();
+                    self.settings.flush_policy == FlushPolicy::Durable && self.log.needs_flush();
                 self.on_truncated(log, effects);
                 // The log ignores a close while it truncates.
                 if self.shutdown == Shutdown::Closing {
@@ -464,7 +466,8 @@ impl Partition {
         fault: StorageFault,
         effects: &mut Effects,
     ) {
-        effects.dirty |= self.settings.rule == FlushPolicy::Durable && self.log.needs_flush();
+        effects.dirty |=
+            self.settings.flush_policy == FlushPolicy::Durable && self.log.needs_flush();
         let failure = match fault.kind {
             FaultKind::NoSpace => AppendFailure::NoSpace,
             _ => AppendFailure::NotWritten,

@@ -98,7 +98,7 @@ impl Partition {
 
     /// Returns the end of the records that this replica may acknowledge under its flush policy.
     pub(super) fn stored_end(&self, planted: PlantedSet) -> Offset {
-        match self.settings.rule {
+        match self.settings.flush_policy {
             FlushPolicy::Durable
                 if !planted.has(Planted::ACK_BEFORE_FSYNC) && !self.flush.skips_fsync() =>
             {
@@ -119,7 +119,7 @@ impl Partition {
     }
 
     pub(crate) fn is_durable(&self) -> bool {
-        self.settings.rule == FlushPolicy::Durable
+        self.settings.flush_policy == FlushPolicy::Durable
     }
 
     /// Returns whether this replica has fsynced every record that it ever acknowledged and that is still in the partition.
@@ -165,14 +165,17 @@ impl Partition {
 
     /// Returns the flushed offset to checkpoint, capped at a pending truncation.
     #[must_use]
-    pub fn synced_mark(&self) -> Offset {
-        self.cap_at_truncation(self.checkpoints.flushed_entry(self.log.synced_mark()))
+    pub fn flushed_checkpoint(&self) -> Offset {
+        self.cap_at_truncation(
+            self.checkpoints
+                .flushed_entry(self.log.flushed_checkpoint()),
+        )
     }
 
     /// Returns the high watermark to checkpoint. After a full truncation it stays at the old value until the new log start is
     /// durable: a crash could restore the old records, and the new value would commit them.
     #[must_use]
-    pub fn high_watermark_mark(&self) -> Offset {
+    pub fn high_watermark_checkpoint(&self) -> Offset {
         // An unopened log keeps its entry.
         if matches!(self.state, PartitionState::Closed | PartitionState::Opening) {
             return self.checkpoints.high_watermark();
@@ -182,7 +185,7 @@ impl Partition {
 
     /// Returns the log start offset to checkpoint.
     #[must_use]
-    pub fn log_start_mark(&self) -> Offset {
+    pub fn log_start_checkpoint(&self) -> Offset {
         let pending = self.log.pending_start().unwrap_or(0);
         self.checkpoints
             .log_start_entry(self.log.start().max(pending))

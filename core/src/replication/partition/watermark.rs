@@ -41,7 +41,7 @@ impl Partition {
         }
     }
 
-    /// Resumes the replica once [`Partition::high_watermark_mark`] is durably checkpointed.
+    /// Resumes the replica once [`Partition::high_watermark_checkpoint`] is durably checkpointed.
     pub fn high_watermark_is_durable(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         if self
             .checkpoints

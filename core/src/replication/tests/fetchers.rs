@@ -232,7 +232,7 @@ fn list_offsets_is_sent_once_and_the_partition_leaves_the_session() {
         leader_epoch: Epoch(3),
         which: LeaderOffset::End,
     };
-    world[0] = Readiness::Ask(query);
+    world[0] = Readiness::Query(query);
     fetcher.wake(slot(0));
     let Some(FetcherRequest::Offset(request)) = poll(&mut fetcher, 1, &world) else {
         panic!("expected a ListOffsets request");
@@ -299,11 +299,11 @@ fn lost_request_is_sent_again_and_a_settled_one_is_not() {
     proposals.on_failed(at(10), request.number);
     assert_eq!(proposals.poll(at(10), NodeId(1), 77), None);
     let again = alter_request(&mut proposals, 60);
-    let late = proposals.on_answer(at(61), request.number, Ok(&[altered(ErrorCode::None)]));
+    let late = proposals.on_response(at(61), request.number, Ok(&[altered(ErrorCode::None)]));
     assert!(late.is_empty(), "nobody waits for it any more");
-    let settled = proposals.on_answer(at(62), again.number, Ok(&[altered(ErrorCode::None)]));
+    let settled = proposals.on_response(at(62), again.number, Ok(&[altered(ErrorCode::None)]));
     assert_eq!(
-        settled[0].answer,
+        settled[0].response,
         IsrResponse::Accepted { partition_epoch: 6 }
     );
     assert_eq!(proposals.poll(at(1_000), NodeId(1), 77), None);
@@ -317,20 +317,20 @@ fn not_controller_is_retried_and_a_rejection_is_final() {
     let rejected = Err(ErrorCode::NotController);
     assert!(
         proposals
-            .on_answer(at(0), request.number, rejected)
+            .on_response(at(0), request.number, rejected)
             .is_empty()
     );
     let request = alter_request(&mut proposals, 50);
     let moved = altered(ErrorCode::NotController);
     assert!(
         proposals
-            .on_answer(at(50), request.number, Ok(&[moved]))
+            .on_response(at(50), request.number, Ok(&[moved]))
             .is_empty()
     );
     let request = alter_request(&mut proposals, 100);
     let behind = altered(ErrorCode::InvalidUpdateVersion);
-    let settled = proposals.on_answer(at(100), request.number, Ok(&[behind]));
-    assert_eq!(settled[0].answer, IsrResponse::AwaitMetadata);
+    let settled = proposals.on_response(at(100), request.number, Ok(&[behind]));
+    assert_eq!(settled[0].response, IsrResponse::AwaitMetadata);
 }
 
 #[test]
@@ -340,7 +340,7 @@ fn newer_proposal_survives_the_response_to_an_older_one() {
     let request = alter_request(&mut proposals, 0);
     proposals.submit(slot(0), key(0), proposal(2));
     let rejected = altered(ErrorCode::IneligibleReplica);
-    let settled = proposals.on_answer(at(1), request.number, Ok(&[rejected]));
+    let settled = proposals.on_response(at(1), request.number, Ok(&[rejected]));
     assert_eq!(settled[0].id, proposal(1).id);
     assert_eq!(alter_request(&mut proposals, 1).alterations[0].proposal, {
         let mut second = proposal(2);

@@ -341,7 +341,7 @@ fn deposed_leader_keeps_no_uncommitted_record_below_the_new_leaders_log_start() 
         old.broker.step(0, |partitions, context, slot| {
             partitions.with(context, slot, |partition, log, effects| {
                 partition.on_fetched(log, &sent, &response, effects);
-                partition.cut(log, effects);
+                partition.truncate(log, effects);
             });
         });
         old.broker.turn(0, &old.disk);
@@ -352,12 +352,12 @@ fn deposed_leader_keeps_no_uncommitted_record_below_the_new_leaders_log_start() 
             // After a crash, a flushed offset above the checkpointed log start would look like lost records.
             let partition = old.broker.partition();
             assert_eq!(
-                (partition.synced_mark(), partition.recovery_point()),
+                (partition.flushed_checkpoint(), partition.recovery_point()),
                 (0, 0)
             );
             old.broker.start_is_durable(0, &old.disk);
             old.complete_io();
-            assert_eq!(old.broker.partition().synced_mark(), end_offset);
+            assert_eq!(old.broker.partition().flushed_checkpoint(), end_offset);
         }
     }
 }
@@ -385,7 +385,7 @@ fn follower_that_ends_at_the_leaders_log_start_drops_its_uncommitted_records() {
             partition.on_fetched(log, &sent, &response, effects);
             let visible = partition.log().start()..partition.high_watermark();
             assert!(visible.is_empty(), "diverged records count as committed");
-            partition.cut(log, effects);
+            partition.truncate(log, effects);
         });
     });
     old.broker.turn(0, &old.disk);
@@ -464,7 +464,7 @@ fn follower_that_diverges_at_its_own_log_start_keeps_no_batch_below_it() {
     old.broker.step(0, |partitions, context, slot| {
         partitions.with(context, slot, |partition, log, effects| {
             partition.on_fetched(log, &sent, &response, effects);
-            partition.cut(log, effects);
+            partition.truncate(log, effects);
         });
     });
     old.broker.turn(0, &old.disk);

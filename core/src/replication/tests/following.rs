@@ -266,7 +266,7 @@ fn batch_whose_epoch_differs_from_the_checkpoint_does_not_count_as_committed() {
     });
 
     let mut follower = Follower::opened(disk, 4).after(elections(None, -1));
-    assert_eq!(follower.partition().high_watermark_mark(), 3);
+    assert_eq!(follower.partition().high_watermark_checkpoint(), 3);
     assert_eq!(follower.diverge(3, 9), Reaction::TruncatesTo(3));
 }
 
@@ -301,7 +301,7 @@ fn only_the_awaited_offset_of_the_current_leader_truncates() {
         ..FetchedPartition::default()
     };
     follower.respond(follower.position, &out_of_range);
-    let Readiness::Ask(awaited) = follower
+    let Readiness::Query(awaited) = follower
         .partition()
         .readiness(now(0).instant, PlantedSet::NONE)
     else {

@@ -52,12 +52,12 @@ pub(super) fn settings(flush_policy: FlushPolicy) -> Arc<TopicSettings> {
             segment_bytes: 900,
             index_interval_bytes: 200,
             file_delete_delay_ms: 100,
- flush_messages: i64::MAX,
- flush_ms: i64::MAX,
+            flush_messages: i64::MAX,
+            flush_ms: i64::MAX,
             ..LogConfig::default()
         }),
         produce_rules: ProduceRules::default(),
-        rule: flush_policy,
+        flush_policy,
         min_insync_replicas: 2,
     })
 }
@@ -264,7 +264,7 @@ impl Broker {
             | PartitionAction::KeepHighWatermark => {}
             PartitionAction::Follow { leader } => self.fetchers.follow(self.slot, KEY, leader),
             PartitionAction::Unfollow => self.fetchers.unfollow(self.slot),
-            PartitionAction::Ask => self.fetchers.wake(self.slot),
+            PartitionAction::WakeFetcher => self.fetchers.wake(self.slot),
             PartitionAction::ProposeIsr(proposal) => {
                 self.proposals.submit(self.slot, KEY, proposal);
             }
@@ -343,12 +343,21 @@ impl Broker {
             partition: 0,
         };
         let taken = self.step(ms, |partitions, context, slot| {
-            let Some(partition) = partitions.get(slot).filter(|it| it.check_writable(acks).is_ok()) else {
+            let Some(partition) = partitions
+                .get(slot)
+                .filter(|it| it.check_writable(acks).is_ok())
+            else {
                 return false;
             };
-            let sequenced = partition.log().producers().check(batch.header(), context.planted).unwrap();
+            let sequenced = partition
+                .log()
+                .producers()
+                .check(batch.header(), context.planted)
+                .unwrap();
             let batch = crate::replication::SequencedBatch::new(batch, sequenced);
-            partitions.append_sequenced(context, slot, batch, acks, token).is_ok()
+            partitions
+                .append_sequenced(context, slot, batch, acks, token)
+                .is_ok()
         });
         self.turn(ms, disk);
         taken
@@ -370,10 +379,13 @@ impl Broker {
         number: u64,
         response: Result<&[PartitionAltered], ErrorCode>,
     ) {
-        for settled in self.proposals.on_answer(now(ms).instant, number, response) {
+        for settled in self
+            .proposals
+            .on_response(now(ms).instant, number, response)
+        {
             self.step(ms, |partitions, context, slot| {
                 partitions.with(context, slot, |partition, log, effects| {
-                    partition.on_isr_answer(log, settled, effects);
+                    partition.on_isr_response(log, settled, effects);
                 });
             });
         }
@@ -394,7 +406,7 @@ impl Broker {
         for delivery in fetcher.on_fetched(now(ms).instant, number, response) {
             self.step(ms, |partitions, context, slot| {
                 partitions.with(context, slot, |partition, log, effects| {
-                    partition.on_fetched(log, &delivery.sent, &delivery.answer, effects);
+                    partition.on_fetched(log, &delivery.sent, &delivery.response, effects);
                 });
             });
         }

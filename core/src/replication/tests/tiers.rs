@@ -67,7 +67,7 @@ impl Follower {
 
     fn finish_truncation(&mut self) {
         self.perform_all();
-        self.act(|partition, log, effects| partition.cut(log, effects));
+        self.act(|partition, log, effects| partition.truncate(log, effects));
         self.perform_all();
         self.act(|partition, log, effects| partition.start_is_durable(log, effects));
         self.perform_all();
@@ -81,12 +81,12 @@ impl Follower {
 
     fn query(&self) -> Option<LeaderOffsetQuery> {
         match (self.partition()).readiness(now(60_000).instant, PlantedSet::NONE) {
-            Readiness::Ask(query) => Some(query),
+            Readiness::Query(query) => Some(query),
             _ => None,
         }
     }
 
-    fn answer(&mut self, offset: Offset) {
+    fn respond_with_offset(&mut self, offset: Offset) {
         let query = self.query().unwrap();
         self.act(|it, log, effects| it.on_leader_offset(log, query, Ok(offset), effects));
     }
@@ -98,7 +98,7 @@ impl Follower {
             ..FetchedPartition::default()
         };
         self.respond(self.position, &response);
-        self.answer(10);
+        self.respond_with_offset(10);
         self.query().unwrap()
     }
 
@@ -147,7 +147,7 @@ fn only_a_forced_quorum_can_have_lost_the_commits_of_uploads() {
     for (epoch, has_unlisted) in [(EPOCH + 1, false), (FORCED_EPOCH_SKIP, true)] {
         let mut follower = Follower::new(4);
         follower.fall_out_of_range();
-        follower.answer(10);
+        follower.respond_with_offset(10);
         follower.finish_truncation();
         let leader = follower.tiered(None).elected(epoch);
         let tiers = Tiers::of(leader.partition());

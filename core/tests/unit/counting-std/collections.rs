@@ -180,8 +180,8 @@ impl<K: Ord, V> BTreeMap<K, V> {
     }
 
     pub fn first_key_value(&self) -> Option<(&K, &V)> {
- one(self.0.first_key_value())
- }
+        one(self.0.first_key_value())
+    }
 
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         one(self.0.insert(key, value))
@@ -250,8 +250,8 @@ impl<K: Ord> BTreeSet<K> {
     }
 
     pub fn first(&self) -> Option<&K> {
- one(self.0.first())
- }
+        one(self.0.first())
+    }
 
     pub fn insert(&mut self, key: K) -> bool {
         one(self.0.insert(key))

@@ -48,14 +48,14 @@ pub fn encode_call(
 /// # Errors
 ///
 /// Returns a [`ResponseError`] for a malformed header; the connection must then be closed.
-pub fn split_answer(
+pub fn split_response(
     (api_key, version): (i16, i16),
     frame: &Bytes,
 ) -> Result<(i32, Bytes), ResponseError> {
-    split_response(header_versions(api_key, version).1, frame)
+    split_header(header_versions(api_key, version).1, frame)
 }
 
-pub(super) fn split_response(
+pub(super) fn split_header(
     header_version: i16,
     frame: &Bytes,
 ) -> Result<(i32, Bytes), ResponseError> {
@@ -112,12 +112,12 @@ mod tests {
         let new = encode_call((1, 12), 7, "", b"x").unwrap();
         assert_eq!((old.len(), new.len()), (15, 16));
         let response = Bytes::from_static(&[0, 0, 0, 7, 0, 9]);
-        let split = |version| split_answer((1, version), &response).unwrap();
+        let split = |version| split_response((1, version), &response).unwrap();
         assert_eq!(split(11), (7, Bytes::from_static(&[0, 9])));
         assert_eq!(split(12), (7, Bytes::from_static(&[9])));
-        assert!(split_answer((1, 12), &Bytes::from_static(&[0, 0, 0, 7])).is_err());
-        assert!(split_answer((1, 12), &Bytes::from_static(&[0, 0, 0])).is_err());
+        assert!(split_response((1, 12), &Bytes::from_static(&[0, 0, 0, 7])).is_err());
+        assert!(split_response((1, 12), &Bytes::from_static(&[0, 0, 0])).is_err());
         let hostile = Bytes::from_static(&[0, 0, 0, 7, 0xff, 0xff, 0xff, 0xff, 0x07]);
-        assert!(split_answer((1, 12), &hostile).is_err());
+        assert!(split_response((1, 12), &hostile).is_err());
     }
 }

@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
     ApiKey, CodecFault, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, ResponseError,
-    call::split_response, extended::Codec, messages, table::from_table,
+    call::split_header, extended::Codec, messages, table::from_table,
 };
 
 mod sealed {
@@ -158,7 +158,7 @@ pub fn decode_response<R: ClientRequest>(
     version: i16,
     frame: &Bytes,
 ) -> Result<(i32, R::Response), ResponseError> {
-    let (correlation_id, body) = split_response(R::API.response_header_version(version), frame)?;
+    let (correlation_id, body) = split_header(R::API.response_header_version(version), frame)?;
     let version = if R::API == ApiKey::ApiVersions && is_unsupported_version(&body) {
         0
     } else {

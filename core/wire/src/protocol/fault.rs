@@ -120,7 +120,7 @@ pub enum DecodeError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FaultAction {
     /// Send this frame, length prefix included, in request order, and keep the connection open.
-    Answer(Bytes),
+    Respond(Bytes),
     /// Close the connection, as Kafka does; the error is the reason to log.
     Close,
 }
@@ -136,7 +136,7 @@ impl DecodeError {
                 api: ApiKey::ApiVersions,
                 correlation_id,
                 ..
-            } => FaultAction::Answer(unsupported_api_versions_response(*correlation_id)),
+            } => FaultAction::Respond(unsupported_api_versions_response(*correlation_id)),
             _ => FaultAction::Close,
         }
     }

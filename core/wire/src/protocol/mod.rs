@@ -64,7 +64,7 @@ pub use kacrab_protocol::{KafkaString, KafkaUuid};
 
 pub use self::{
     api::{Advertised, ApiKey, ApiSpec, Listener, VersionRange, advertised, api_versions},
-    call::{encode_call, split_answer},
+    call::{encode_call, split_response},
     client::{
         ClientRequest, decode_any_response, decode_body, decode_response, encode_body,
         encode_request,
@@ -79,7 +79,7 @@ pub use self::{
     },
     frame::{FRAME_PREFIX_BYTES, FrameError, FrameLimits, FrameStage, frame_len},
     header::{ClientId, RequestHeader},
-    predicates::{asks_for_all_topics, names_client_software},
+    predicates::{names_client_software, requests_all_topics},
     produce_request::{ProducePartition, ProduceRequest, ProduceTopic},
     produce_response::{
         ProducePartitionResponse, ProduceResponse, ProduceTopicResponse, RecordError,

@@ -4,7 +4,7 @@ use super::messages::{ApiVersionsRequestData, MetadataRequestData};
 
 /// Returns whether a Metadata request is for all topics: a null list, or an empty one in version 0, which has no null.
 #[must_use]
-pub fn asks_for_all_topics(version: i16, request: &MetadataRequestData) -> bool {
+pub fn requests_all_topics(version: i16, request: &MetadataRequestData) -> bool {
     match &request.topics {
         None => true,
         Some(topics) => version == 0 && topics.is_empty(),
@@ -40,9 +40,9 @@ mod tests {
     #[test]
     fn empty_means_all_topics_in_version_0_alone() {
         let none = MetadataRequestData::default().with_topics(Some(Vec::new()));
-        assert!(asks_for_all_topics(0, &none));
-        assert!(!asks_for_all_topics(1, &none));
-        assert!(asks_for_all_topics(1, &none.with_topics(None)));
+        assert!(requests_all_topics(0, &none));
+        assert!(!requests_all_topics(1, &none));
+        assert!(requests_all_topics(1, &none.with_topics(None)));
     }
 
     #[test]

@@ -320,8 +320,8 @@ impl<'a> Blame<'a> {
                     {
                         Some(Cause::DeliveryError)
                     }
-                    Call::Step(_) if cell.outcome.is_refusal() && !was_sent => {
-                        Some(Cause::IgnoredRefusal)
+                    Call::Step(_) if cell.outcome.is_rejection() && !was_sent => {
+                        Some(Cause::IgnoredRejection)
                     }
                     _ => None,
                 }

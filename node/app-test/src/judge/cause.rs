@@ -21,7 +21,7 @@ pub(crate) enum Cause {
     AcceptBeforeOutput,
     CommitAtShutdown,
     DeliveryError,
-    IgnoredRefusal,
+    IgnoredRejection,
     RestOfPoll,
     NoRewind,
     ReadUncommitted,
@@ -152,7 +152,7 @@ impl Cause {
                 "a send failed or timed out, and the application went on without the record",
                 "check the result of each send; on an error send it again, or exit without a commit",
             ],
-            Self::IgnoredRefusal => [
+            Self::IgnoredRejection => [
                 "ignored-refusal",
                 "a call was refused while the consumer had the record, and it committed the offset all the same",
                 "check the result of each call; on an error repeat it, or exit without a commit",

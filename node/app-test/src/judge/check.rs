@@ -62,7 +62,7 @@ impl Evidence<'_> {
             |it: &&FaultReport| it.has_fired && it.time.start <= end && first.at <= it.time.end;
         let faults = Vec::from_iter(self.faults.iter().filter(is_during));
         if commit.is_some() && faults.iter().any(|it| it.refused.contains(&id)) {
-            return Some(Cause::IgnoredRefusal);
+            return Some(Cause::IgnoredRejection);
         }
         let mut cells = faults.iter().filter_map(|it| it.entry.cell());
         let lost_response = cells.any(|it| {

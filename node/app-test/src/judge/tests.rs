@@ -605,7 +605,7 @@ fn fault(name: &str, seconds: Range<u64>) -> FaultReport {
 #[test]
 fn a_fault_explains_only_the_records_of_its_time() {
     for (name, seconds, cause, is_suspected) in [
-        ("refuse:DB/1", 59..62, Cause::IgnoredRefusal, true),
+        ("refuse:DB/1", 59..62, Cause::IgnoredRejection, true),
         ("delay:DB/1", 59..62, Cause::Unknown, true),
         ("refuse:DB/1", 4..5, Cause::Unknown, false),
     ] {

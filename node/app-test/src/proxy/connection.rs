@@ -121,8 +121,8 @@ impl Connection {
         let mut buffer = vec![0; BUFFER_BYTES];
         while let size @ 1.. = server.read(&mut buffer).await? {
             let bytes = &buffer[..size];
-            let answered = self.exchange().on_response_bytes(bytes);
-            if let Some((shape, has_ids)) = answered {
+            let responded = self.exchange().on_response_bytes(bytes);
+            if let Some((shape, has_ids)) = responded {
                 let label = self.exchange().full_label();
                 self.proxy.lock().steps.add(shape, has_ids, label);
                 match self

@@ -127,10 +127,11 @@ impl Outcome {
 
     /// Whether only the call is hit, and every process is left alone.
     pub(crate) const fn spares_processes(self) -> bool {
-        self.is_refusal() || matches!(self, Self::LoseResponse | Self::Delay | Self::DelayResponse)
+        self.is_rejection()
+            || matches!(self, Self::LoseResponse | Self::Delay | Self::DelayResponse)
     }
 
-    pub(crate) const fn is_refusal(self) -> bool {
+    pub(crate) const fn is_rejection(self) -> bool {
         matches!(self, Self::Reject | Self::Refuse)
     }
 
@@ -175,6 +176,6 @@ impl Cell {
 
     /// Whether it hits twice: the first call of a small poll, and a later call of a large one.
     pub(crate) const fn has_two_rounds(&self) -> bool {
-        self.has_backlog && !self.is_long && self.outcome.is_refusal() && self.call.is_output()
+        self.has_backlog && !self.is_long && self.outcome.is_rejection() && self.call.is_output()
     }
 }

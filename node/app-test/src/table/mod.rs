@@ -146,11 +146,11 @@ pub(crate) fn build(app: &Profile, args: &TestArgs) -> Vec<Entry> {
 fn exists(cell: &Cell, app: &Profile, args: &TestArgs) -> bool {
     let Cell { call, outcome, .. } = cell;
     let fits_call = match (call, outcome) {
-        (Call::Produce(None), _) => !outcome.is_refusal(),
+        (Call::Produce(None), _) => !outcome.is_rejection(),
         (_, Outcome::HoldOne | Outcome::Failover) => false,
         // With one topic, the other outcomes are those of any Produce.
         (Call::Produce(Some(_)), _) => {
-            outcome.is_refusal()
+            outcome.is_rejection()
                 || app.topics.len() > 1
                 || !app.writes_regularly
                 || !args.faults.only.is_empty()

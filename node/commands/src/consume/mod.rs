@@ -387,7 +387,7 @@ impl Work<'_> {
                 self.out.flush()?;
                 report_fault(event)?;
             }
-            ConsumerEvent::Answer(_) | ConsumerEvent::Positioned { .. } => {}
+            ConsumerEvent::Fetched(_) | ConsumerEvent::Positioned { .. } => {}
         }
         Ok(())
     }

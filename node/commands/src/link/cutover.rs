@@ -33,7 +33,7 @@ enum Ending {
     Promoted,
     /// The mirrors have what the source had when it began, which is all that `--force` waits for.
     CaughtUp,
-    Refused(&'static str),
+    Rejected(&'static str),
 }
 
 /// What the operator accepts in a promotion.
@@ -95,7 +95,7 @@ pub(super) async fn promote(
     print("Waiting until the source has stood still for 5 s. Stop its producers and consumers.")?;
     let ending = tokio::select! {
         ending = promotion.watch(&mut session) => ending?,
-        _ = interrupts.recv() => Ending::Refused("the command was interrupted"),
+        _ = interrupts.recv() => Ending::Rejected("the command was interrupted"),
     };
     // The response to an interrupted request would be taken for the next one's.
     let mut session = session.renewed()?;
@@ -106,7 +106,7 @@ pub(super) async fn promote(
             print_consequences(&promotion.status, |kind| kind != NoteKind::Differs)?;
             session.command(LinkAction::Failover(ids)).await?;
         }
-        Ending::Refused(reason) => promotion.cancel(&mut session, reason).await?,
+        Ending::Rejected(reason) => promotion.cancel(&mut session, reason).await?,
     }
     let status = print_cutover(&mut session, selection).await?;
     if selection
@@ -195,7 +195,7 @@ impl Promotion<'_> {
         } else {
             return None;
         };
-        Some(Ending::Refused(reason))
+        Some(Ending::Rejected(reason))
     }
 
     fn interruption(&self) -> &'static str {

@@ -260,7 +260,7 @@ impl<'command> OrderedWriter<'command> {
         while written.len() < records.len() {
             let report = next_event(&mut driver, name, Instant::now() + TIMEOUT).await?;
             match &report.outcome {
-                Outcome::Failed(Failure::Refused(
+                Outcome::Failed(Failure::Rejected(
                     code @ (ErrorCode::ClusterAuthorizationFailed
                     | ErrorCode::TopicAuthorizationFailed),
                 )) => {

@@ -81,7 +81,7 @@ impl FailureLog {
                 "{errors}TimeoutException: Topic {topic} not present in metadata after {} ms.",
                 self.max_block_ms
             ),
-            Failure::Refused(code) | Failure::NoSuchPartition(code) => {
+            Failure::Rejected(code) | Failure::NoSuchPartition(code) => {
                 let mut error = ApiError::from(code);
                 error.message = report.message.as_deref().map(str::to_owned);
                 java::exception(&error)

@@ -92,7 +92,7 @@ impl NodeConfig {
         if problems.lines().is_empty() {
             Ok(self)
         } else {
-            Err(SettingsError::Refused(problems))
+            Err(SettingsError::Rejected(problems))
         }
     }
 }

@@ -59,7 +59,7 @@ impl NodeConfig {
             problems.add(format!(
                 "log.dirs is not set, and many systems clear its default {LOG_DIR} on reboot; set it to a directory that lasts"
             ));
-            return Err(SettingsError::Refused(problems));
+            return Err(SettingsError::Rejected(problems));
         }
 
         if Image::current().is_none() {

@@ -95,7 +95,7 @@ impl<'a> Line<'a> {
             return Some("a node reads it only with the prefix listener.name.LISTENER.MECHANISM.");
         }
         if OF_OTHERS.contains(&self.base) {
-            return (!self.asks_for_more()).then_some("it is not a broker setting");
+            return (!self.requests_more()).then_some("it is not a broker setting");
         }
         (self.base.ends_with(".class") && self.has_unused_mechanism())
             .then_some("the listener does not use that mechanism")
@@ -137,7 +137,7 @@ impl<'a> Line<'a> {
     }
 
     /// Returns whether a client's property names a protocol or a CA that the node does not use.
-    fn asks_for_more(&self) -> bool {
+    fn requests_more(&self) -> bool {
         let listener = self.listener.unwrap_or_default();
         match self.base {
             "security.protocol" => {

@@ -121,7 +121,7 @@ pub enum SettingsError {
     },
     /// Settings are invalid or unsupported.
     #[error("{0}")]
-    Refused(Problems),
+    Rejected(Problems),
 }
 
 /// Configuration errors, one line each.
@@ -194,7 +194,7 @@ impl NodeConfig {
         }
         note_other_port(node_id, &voters, &listeners, &mut notes);
         if !problems.0.is_empty() {
-            return Err(SettingsError::Refused(problems));
+            return Err(SettingsError::Rejected(problems));
         }
         let mut properties = properties(&settings);
         notes.extend(
@@ -330,7 +330,7 @@ fn check_values(settings: &OverrideMap) -> Result<(), SettingsError> {
     if problems.0.is_empty() {
         Ok(())
     } else {
-        Err(SettingsError::Refused(problems))
+        Err(SettingsError::Rejected(problems))
     }
 }
 
@@ -363,7 +363,7 @@ fn validated(
 ) -> Result<StaticConfig, SettingsError> {
     StaticConfig::new(settings).map_err(|errors| {
         errors.iter().for_each(|it| problems.add(it.message()));
-        SettingsError::Refused(problems.clone())
+        SettingsError::Rejected(problems.clone())
     })
 }
 

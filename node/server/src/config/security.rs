@@ -18,7 +18,7 @@ impl NodeConfig {
     pub(super) fn with_security(mut self) -> Result<Self, SettingsError> {
         let config = self.unbound_broker_config();
         let loaded = check_settings(&config).and_then(|()| NodeSecurity::load(&config));
-        let rejected = |problem| SettingsError::Refused(Problems(vec![problem]));
+        let rejected = |problem| SettingsError::Rejected(Problems(vec![problem]));
         self.security = loaded.map_err(rejected)?;
         self.registry = self.registry_security().map_err(rejected)?;
         self.http = (self.http_policy(config.inter_broker_listener())).map_err(rejected)?;

@@ -85,7 +85,7 @@ impl NodeConfig {
         let mut problems = Problems::default();
         scripted::check(&config, image, &mut problems);
         if !problems.lines().is_empty() {
-            return Err(SettingsError::Refused(problems));
+            return Err(SettingsError::Rejected(problems));
         }
         Ok(config)
     }
@@ -100,15 +100,15 @@ impl NodeConfig {
         let dir = Path::new(items(&dirs).next().unwrap_or(LOG_DIR));
         format.apply(&mut settings, dir, &mut problems, &mut notes);
         if !problems.lines().is_empty() {
-            return Err(SettingsError::Refused(problems));
+            return Err(SettingsError::Rejected(problems));
         }
         // SCRAM for clients needs no entry, so a bad file stops only a node that lacks one.
         let unusable = jaas_file::add_server_entries(&mut settings).err();
         let mut config =
             Self::from_settings(settings).map_err(|error| match (error, &unusable) {
-                (SettingsError::Refused(mut problems), Some(problem)) => {
+                (SettingsError::Rejected(mut problems), Some(problem)) => {
                     problems.add(problem);
-                    SettingsError::Refused(problems)
+                    SettingsError::Rejected(problems)
                 }
                 (error, _) => error,
             })?;

@@ -9,7 +9,7 @@ fn settings(lines: &str) -> Result<NodeConfig, SettingsError> {
 /// Returns the only error in these settings.
 fn only_error(lines: &str) -> String {
     match settings(lines) {
-        Err(SettingsError::Refused(problems)) => {
+        Err(SettingsError::Rejected(problems)) => {
             assert_eq!(problems.lines().len(), 1, "{problems}");
             problems.lines()[0].clone()
         }

@@ -37,7 +37,7 @@ pub fn log(event: &Event) {
             end,
             recovered: false,
         } => tracing::debug!(%partition, start, end, "log opened"),
-        Event::TailCut {
+        Event::TailTruncated {
             partition,
             file,
             at,
@@ -107,14 +107,14 @@ pub fn log(event: &Event) {
             %partition, %file,
             "no space left on the disk: rejecting writes; shorten retention, delete records or topics, or add space"
         ),
-        Event::FolderPutAside {
+        Event::DirectorySetAside {
             partition,
-            folder,
+            directory,
             topic_id,
         } => {
             let topic_id = topic_id.map(tracing::field::display);
             tracing::warn!(
-                %partition, %folder, topic_id,
+                %partition, folder = %directory, topic_id,
                 "renamed the stray directory of a deleted topic or replica; remove it if its data is not needed"
             );
         }
@@ -191,7 +191,7 @@ pub fn log(event: &Event) {
             };
             tracing::info!(%partition, %epoch, from = %ids(from), isr = %ids(to), "{change} ISR");
         }
-        Event::IsrRefused {
+        Event::IsrRejected {
             partition,
             epoch,
             error,
@@ -199,7 +199,7 @@ pub fn log(event: &Event) {
             %partition, %epoch, ?error,
             "controller rejected the ISR change"
         ),
-        Event::PayloadRefused {
+        Event::PayloadRejected {
             partition,
             leader,
             fault,

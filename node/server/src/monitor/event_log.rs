@@ -68,7 +68,7 @@ pub(super) fn kind(event: &Event) -> Option<Kind> {
             MetadataChange::BrokerConfig { .. } => Kind::BrokerConfigChanged,
             _ => return None,
         },
-        Event::IsrChanging { .. } | Event::IsrRefused { .. } => Kind::IsrProposal,
+        Event::IsrChanging { .. } | Event::IsrRejected { .. } => Kind::IsrProposal,
         Event::GroupRebalanceStarted { .. } => Kind::GroupRebalance,
         Event::GroupAssigned { .. } => Kind::GroupAssigned,
         Event::GroupWarning { .. } => Kind::GroupWarning,
@@ -126,7 +126,7 @@ pub(super) fn is_expected(event: &Event) -> bool {
         event,
         Event::MetadataChanged(_)
             | Event::IsrChanging { .. }
-            | Event::IsrRefused { .. }
+            | Event::IsrRejected { .. }
             | Event::QuorumWarning { .. }
     ) && IS_CLUSTER_STOPPING.load(Ordering::Relaxed)
 }

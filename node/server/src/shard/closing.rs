@@ -8,7 +8,7 @@ use seedlog_core::{
     storage::{FileId, StorageFault},
 };
 
-use super::{Shard, connection::Place};
+use super::{Shard, connection::Location};
 
 impl Shard {
     /// Handles the end of the peer's stream, or the error that ended it.
@@ -64,10 +64,10 @@ impl Shard {
         }
         // The task then exits.
         connection.wake();
-        match connection.place {
-            Place::Loop(socket) => socket.close(),
+        match connection.location {
+            Location::Loop(socket) => socket.close(),
             // The end of its commands makes the thread close the socket.
-            Place::Thread(_) => self.threads.on_left(),
+            Location::Thread(_) => self.threads.on_left(),
         }
         !connection.closing
     }

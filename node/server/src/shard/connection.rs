@@ -35,7 +35,7 @@ const FRAMES_MAX: usize = 64;
 const ENDED_LINGER: Duration = Duration::from_secs(30);
 
 pub(super) struct Connection {
-    pub(super) place: Place,
+    pub(super) location: Location,
     peer: SocketAddr,
     pub(super) origin: Origin,
     /// Set on a SASL listener until the machine has authenticated the peer.
@@ -63,7 +63,7 @@ pub(super) struct Connection {
 }
 
 /// Who has a connection's socket.
-pub(super) enum Place {
+pub(super) enum Location {
     Loop(Socket),
     Thread(OnThread),
 }
@@ -84,7 +84,7 @@ impl Connection {
         now: Instant,
     ) -> Self {
         Self {
-            place: Place::Loop(socket),
+            location: Location::Loop(socket),
             peer,
             origin,
             login: None,
@@ -123,16 +123,16 @@ impl Connection {
 
     /// Returns the socket unless an I/O thread has it.
     pub(super) const fn socket(&mut self) -> Option<&mut Socket> {
-        match &mut self.place {
-            Place::Loop(socket) => Some(socket),
-            Place::Thread(_) => None,
+        match &mut self.location {
+            Location::Loop(socket) => Some(socket),
+            Location::Thread(_) => None,
         }
     }
 
     pub(super) const fn has_unsent(&self) -> bool {
-        match &self.place {
-            Place::Loop(socket) => !socket.outbound.is_empty(),
-            Place::Thread(thread) => thread.has_unsent(),
+        match &self.location {
+            Location::Loop(socket) => !socket.outbound.is_empty(),
+            Location::Thread(thread) => thread.has_unsent(),
         }
     }
 
@@ -164,7 +164,7 @@ impl Connection {
 
     /// Returns whether the event loop may read more requests.
     const fn may_read(&self) -> bool {
-        matches!(&self.place, Place::Loop(socket)
+        matches!(&self.location, Location::Loop(socket)
             if !socket.is_backed_up() && (!self.is_held_back() || socket.has_large_buffer()))
             && !self.closing
             && !self.has_ended
@@ -308,12 +308,12 @@ impl Shard {
             return;
         };
         let is_held_back = connection.is_held_back();
-        match &mut connection.place {
-            Place::Thread(thread) => thread.set_held_back(is_held_back),
-            Place::Loop(_) if is_held_back => {}
+        match &mut connection.location {
+            Location::Thread(thread) => thread.set_held_back(is_held_back),
+            Location::Loop(_) if is_held_back => {}
             // A running task may have checked already, and cannot be woken.
-            Place::Loop(_) if self.current == Some(id) => connection.again = true,
-            Place::Loop(_) => connection.wake(),
+            Location::Loop(_) if self.current == Some(id) => connection.again = true,
+            Location::Loop(_) => connection.wake(),
         }
     }
 
@@ -326,12 +326,12 @@ impl Shard {
             return;
         };
         connection.established = true;
-        let queued = match &mut connection.place {
-            Place::Thread(thread) => {
+        let queued = match &mut connection.location {
+            Location::Thread(thread) => {
                 thread.on_frame(frame.len(), &self.threads, self.now.instant);
                 thread.send(frame, &mut self.files)
             }
-            Place::Loop(socket) => {
+            Location::Loop(socket) => {
                 let queued = socket.outbound.push(frame, &mut self.files);
                 if self.threads.is_large(socket.outbound.bytes()) {
                     connection.is_busy = true;
@@ -358,9 +358,9 @@ impl Shard {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.closing = true;
             connection.active = self.now.instant;
-            match &connection.place {
-                Place::Loop(_) => self.mark_dirty(id),
-                Place::Thread(thread) => thread.recall(),
+            match &connection.location {
+                Location::Loop(_) => self.mark_dirty(id),
+                Location::Thread(thread) => thread.recall(),
             }
         }
     }

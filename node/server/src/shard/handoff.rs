@@ -25,7 +25,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::{
     Shard,
-    connection::Place,
+    connection::Location,
     io_threads::IoThreads,
     outbound::Outbound,
     thread_task::{
@@ -172,7 +172,9 @@ impl Shard {
         if let Some(socket) = connection.socket().filter(|it| !it.outbound.is_empty()) {
             thread.send_queue(mem::take(&mut socket.outbound));
         }
-        let Place::Loop(socket) = mem::replace(&mut connection.place, Place::Thread(thread)) else {
+        let Location::Loop(socket) =
+            mem::replace(&mut connection.location, Location::Thread(thread))
+        else {
             unreachable!("the event loop had the socket");
         };
         self.threads.on_taken();
@@ -199,7 +201,7 @@ impl Shard {
         }
         #[expect(clippy::iter_over_hash_type, reason = "no input depends on the order")]
         for connection in self.connections.values_mut() {
-            if let Place::Thread(thread) = &connection.place
+            if let Location::Thread(thread) = &connection.location
                 && self.now.instant.since(thread.last_large_frame) >= QUIET_AFTER
             {
                 thread.recall();
@@ -212,7 +214,7 @@ impl Shard {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
-        let Place::Thread(thread) = &mut connection.place else {
+        let Location::Thread(thread) = &mut connection.location else {
             unreachable!("a task reports nothing after it has returned the socket");
         };
         match outcome {
@@ -224,8 +226,8 @@ impl Shard {
                 self.report_held_bytes();
                 drop(frame.in_transit);
                 // After any pause that the frame has caused.
-                let place = self.connections.get_mut(&id).map(|it| &mut it.place);
-                if let Some(Place::Thread(thread)) = place {
+                let location = self.connections.get_mut(&id).map(|it| &mut it.location);
+                if let Some(Location::Thread(thread)) = location {
                     thread.on_fed(frame.cost);
                 }
             }
@@ -253,7 +255,8 @@ impl Shard {
         }
         let connection = self.connections.get_mut(&id).expect("it has reported");
         let needs_flush = connection.has_unsent() || connection.closing;
-        if let Place::Thread(thread) = mem::replace(&mut connection.place, Place::Loop(socket))
+        if let Location::Thread(thread) =
+            mem::replace(&mut connection.location, Location::Loop(socket))
             && thread.take_has_sent()
         {
             connection.active = self.now.instant;

@@ -17,7 +17,7 @@ use seedlog_core::{
     planted::PlantedSet,
 };
 
-use super::{READ_BYTES, Shard, connection::Place, write_backlog::UNBUDGETED_BYTES_MAX};
+use super::{READ_BYTES, Shard, connection::Location, write_backlog::UNBUDGETED_BYTES_MAX};
 
 /// A connection whose socket has taken nothing for this long is probed.
 const PROBE_AFTER: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ struct State {
     large_frames: BTreeMap<ConnectionId, PartialFrame>,
     /// The connections that were refused memory, each with its task's waker until it is woken. One stays here until its task has
     /// run again, because that can take several sweeps on a busy thread, and its peer is not to blame.
-    refused: BTreeMap<ConnectionId, Option<Waker>>,
+    rejected: BTreeMap<ConnectionId, Option<Waker>>,
 }
 
 /// One connection's part of the memory, which is freed with it.
@@ -57,7 +57,7 @@ pub(super) struct Account {
     bytes: usize,
     was_refused: bool,
     /// Admission knows its present frame.
-    has_asked: bool,
+    has_requested: bool,
 }
 
 /// Counts a frame until the machine has it.
@@ -77,14 +77,14 @@ impl State {
 
     fn end_frame(&mut self, connection: ConnectionId) {
         self.large_frames.remove(&connection);
-        self.refused.remove(&connection);
+        self.rejected.remove(&connection);
         self.admission.on_frame_ended(connection);
     }
 
     fn wake(&mut self, connections: &[ConnectionId]) {
         let wakers = connections
             .iter()
-            .filter_map(|id| self.refused.get_mut(id)?.take());
+            .filter_map(|id| self.rejected.get_mut(id)?.take());
         wakers.for_each(Waker::wake);
     }
 }
@@ -97,7 +97,7 @@ impl RequestMemory {
             unbudgeted_bytes: 0,
             transit_bytes: 0,
             large_frames: BTreeMap::new(),
-            refused: BTreeMap::new(),
+            rejected: BTreeMap::new(),
         });
         let is_scarce = AtomicBool::new(false);
         Self(Arc::new(Shared { state, is_scarce }))
@@ -109,7 +109,7 @@ impl RequestMemory {
             connection,
             bytes: 0,
             was_refused: false,
-            has_asked: false,
+            has_requested: false,
         }
     }
 
@@ -155,18 +155,18 @@ impl Account {
         self.memory.0.is_scarce.load(Ordering::Relaxed)
     }
 
-    pub(super) const fn has_asked(&self) -> bool {
-        self.has_asked
+    pub(super) const fn has_requested(&self) -> bool {
+        self.has_requested
     }
 
     /// Returns whether a frame may get its whole buffer at once; `None` if it must wait for `waker`.
     pub(super) fn admit(&mut self, frame: &PartialFrame, waker: &Waker) -> Option<bool> {
-        self.has_asked = true;
+        self.has_requested = true;
         self.memory.change_large(|state| {
             if state.admission.may_read(frame) {
                 return Some(state.admission.may_preallocate(frame.size));
             }
-            state.refused.insert(frame.connection, Some(waker.clone()));
+            state.rejected.insert(frame.connection, Some(waker.clone()));
             self.was_refused = true;
             None
         })
@@ -176,7 +176,7 @@ impl Account {
     pub(super) fn on_polled(&mut self, may_read: bool) {
         if std::mem::take(&mut self.was_refused) {
             self.memory.change(|state| match may_read {
-                true => drop(state.refused.remove(&self.connection)),
+                true => drop(state.rejected.remove(&self.connection)),
                 false => state.end_frame(self.connection),
             });
         }
@@ -202,7 +202,7 @@ impl Account {
 
     /// The frame counts as the machine's until the next report of those, or its memory would go to a waiting frame meanwhile.
     pub(super) fn on_admitted_frame_ended(&mut self, bytes: usize) {
-        self.has_asked = false;
+        self.has_requested = false;
         self.memory.change_large(|state| {
             state.held_bytes += bytes;
             state.report_produce_bytes();
@@ -256,7 +256,7 @@ impl Shard {
         };
         let (mut slow, oversized, waited) = self.memory.change_large(|state| {
             let mut frames = Vec::from_iter(state.large_frames.values().copied().filter(is_read));
-            frames.retain(|frame| !state.refused.contains_key(&frame.connection));
+            frames.retain(|frame| !state.rejected.contains_key(&frame.connection));
             let slow = state.admission.sweep(&frames);
             let oversized = state.admission.oversized_responses(is_source);
             (slow, oversized, state.admission.waited_sweeps())
@@ -299,13 +299,13 @@ impl Shard {
         let (now, mut probed) = (self.now.instant, Vec::new());
         #[expect(clippy::iter_over_hash_type, reason = "the result is sorted")]
         for (id, connection) in &mut self.connections {
-            if matches!(&connection.place, Place::Thread(thread) if thread.take_has_sent()) {
+            if matches!(&connection.location, Location::Thread(thread) if thread.take_has_sent()) {
                 connection.active = now;
             }
             if connection.has_unsent() && now.since(connection.active) >= PROBE_AFTER {
-                match &mut connection.place {
-                    Place::Thread(thread) => thread.probe(),
-                    Place::Loop(socket) => {
+                match &mut connection.location {
+                    Location::Thread(thread) => thread.probe(),
+                    Location::Loop(socket) => {
                         socket.outbound.probe();
                         probed.push(*id);
                     }
@@ -326,7 +326,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     fn is_refused(memory: &RequestMemory) -> bool {
-        memory.change(|state| !state.refused.is_empty())
+        memory.change(|state| !state.rejected.is_empty())
     }
 
     #[test]

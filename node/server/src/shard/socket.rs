@@ -175,7 +175,7 @@ impl Socket {
     /// Gives back the memory of a large or an admitted frame at once: the next read may be a long time away.
     pub(super) fn end_frame(&mut self, frame: &mut Bytes, trust: Trust, buffers: &Buffers) {
         let is_large = frame.len() + FRAME_PREFIX_BYTES > READ_BYTES;
-        if is_large || self.account.has_asked() {
+        if is_large || self.account.has_requested() {
             if !is_large {
                 *frame = buffers.copy(frame);
             }
@@ -206,8 +206,8 @@ impl Socket {
         let mut preallocates = false;
         let is_frugal = total <= READ_BYTES && self.account.is_scarce();
         // A small frame that has waited must ask again, and one without its head cannot ask yet.
-        let asks = (is_frugal && total > HEAD_BYTES) || self.account.has_asked();
-        if total > READ_BYTES || asks {
+        let requests_memory = (is_frugal && total > HEAD_BYTES) || self.account.has_requested();
+        if total > READ_BYTES || requests_memory {
             let frame = (self.inbound).partial_frame(self.account.connection(), trust.sender());
             let Some(is_admitted_whole) = self.account.admit(&frame, context.waker()) else {
                 self.inbound.shrink(buffers, true);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Context, is_from_leader, may_have_lost_data, sim_time};
-use crate::{application::Observation, batch::ValueId, checker::Cause, history::Place};
+use crate::{application::Observation, batch::ValueId, checker::Cause, history::PartitionRef};
 
 #[derive(Debug, Default)]
 pub(super) struct Idempotence {
@@ -33,21 +33,21 @@ impl Idempotence {
                 }
             }
             Observation::OutOfOrder {
-                place,
+                partition_ref,
                 previous,
                 since,
             } => {
-                let is_deleted = previous.is_some_and(|offset| offset < model.start(place));
+                let is_deleted = previous.is_some_and(|offset| offset < model.start(partition_ref));
                 let mut verdict = context.verdict("ProducerState");
                 if is_deleted
-                    || may_have_lost_data(model, place, sim_time(since))
-                    || !is_from_leader(model, place, cause)
+                    || may_have_lost_data(model, partition_ref, sim_time(since))
+                    || !is_from_leader(model, partition_ref, cause)
                 {
                     verdict.allow("sequence rejected by a leader that may lack the previous batch");
                 } else {
                     verdict.fail(
                         "the batch after an acknowledged one is appended, or recognised as a duplicate",
-                        format!("{}: OUT_OF_ORDER_SEQUENCE_NUMBER after the batch at {previous:?}", model.places().partition(place)),
+                        format!("{}: OUT_OF_ORDER_SEQUENCE_NUMBER after the batch at {previous:?}", model.partition_table().partition(partition_ref)),
                     );
                 }
             }
@@ -62,17 +62,17 @@ impl Idempotence {
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
-        for place in context.model.places().of_applications() {
-            self.judge_log(context, place);
+        for partition_ref in context.model.partition_table().of_applications() {
+            self.judge_log(context, partition_ref);
         }
     }
 
-    fn judge_log(&self, context: &mut Context<'_>, place: Place) {
+    fn judge_log(&self, context: &mut Context<'_>, partition_ref: PartitionRef) {
         let model = context.model;
-        let partition = model.places().partition(place);
+        let partition = model.partition_table().partition(partition_ref);
         let mut offsets: BTreeMap<ValueId, i64> = BTreeMap::new();
         let mut latest: BTreeMap<u64, ValueId> = BTreeMap::new();
-        for (offset, record) in model.drained(place) {
+        for (offset, record) in model.drained(partition_ref) {
             let Some(value) = record
                 .value
                 .filter(|value| self.producers.contains(&(value.0 >> 32)))
@@ -102,7 +102,7 @@ impl Idempotence {
                     .next_back();
                 let since =
                     preceding.and_then(|(value, _)| Some(model.writer_of(*value)?.1.invoked));
-                if !may_have_lost_data(model, place, since.unwrap_or_default()) {
+                if !may_have_lost_data(model, partition_ref, since.unwrap_or_default()) {
                     return verdict.fail_at(
                         *offset,
                         "an idempotent producer's records are stored in the order sent",

@@ -24,7 +24,7 @@ use self::{
 use super::{Cause, Moment, Results, Verdict, Violation, log_bounds::is_deposed};
 use crate::{
     application::{GroupObservation, Observation},
-    history::Place,
+    history::PartitionRef,
     model::ReferenceModel,
     share::SharePlan,
     time::SimTime,
@@ -45,7 +45,7 @@ pub(crate) struct ApplicationCheckers {
 struct GroupCheckers {
     id: String,
     /// The group's partition of the offsets topic.
-    log: Place,
+    log: PartitionRef,
     ownership: Ownership,
     offsets: CommittedOffsets,
     progress: Progress,
@@ -69,7 +69,7 @@ type StateCheck = Result<(), (Violation, SimTime)>;
 
 impl ApplicationCheckers {
     /// Takes each group's id and partition of the offsets topic.
-    pub(crate) fn new(groups: Vec<(String, Place)>) -> Self {
+    pub(crate) fn new(groups: Vec<(String, PartitionRef)>) -> Self {
         let group = |(id, log)| GroupCheckers {
             id,
             log,
@@ -222,10 +222,13 @@ impl GroupCheckers {
     /// A partition that corruption has left unavailable stops every consumer that it is assigned to.
     fn is_exempt(&self, model: &ReferenceModel) -> bool {
         !is_available(model, self.log)
-            || model.places().of_applications().any(|place| {
-                model.is_corrupt_everywhere(place)
-                    || model.is_damaged(place) && !is_available(model, place)
-            })
+            || model
+                .partition_table()
+                .of_applications()
+                .any(|partition_ref| {
+                    model.is_corrupt_everywhere(partition_ref)
+                        || model.is_corrupted(partition_ref) && !is_available(model, partition_ref)
+                })
     }
 
     fn check_settled(&self, model: &ReferenceModel, now: SimTime) -> Result<(), Violation> {
@@ -246,26 +249,34 @@ const fn sim_time(instant: Instant) -> SimTime {
 }
 
 /// Whether a response came from a leader of the partition that had no successor.
-fn is_from_leader(model: &ReferenceModel, place: Place, cause: Option<&Cause<'_>>) -> bool {
-    model.promise(place).copies == 1
+fn is_from_leader(
+    model: &ReferenceModel,
+    partition_ref: PartitionRef,
+    cause: Option<&Cause<'_>>,
+) -> bool {
+    model.guarantee(partition_ref).replication_factor == 1
         || cause.is_some_and(|cause| {
-            model.leadership(cause.node, place, cause.left).is_some()
-                && !is_deposed(model, place, cause)
+            model
+                .leadership(cause.node, partition_ref, cause.left)
+                .is_some()
+                && !is_deposed(model, partition_ref, cause)
         })
 }
 
 /// Whether faults went beyond what the partition's configuration guarantees to survive, for writes from `since` on.
-fn may_have_lost_data(model: &ReferenceModel, place: Place, since: SimTime) -> bool {
-    model.may_have_lost(place, since) || model.is_corrupt_everywhere(place) || model.is_beyond_any()
+fn may_have_lost_data(model: &ReferenceModel, partition_ref: PartitionRef, since: SimTime) -> bool {
+    model.may_have_lost(partition_ref, since)
+        || model.is_corrupt_everywhere(partition_ref)
+        || model.is_beyond_any()
 }
 
 /// Whether the healed cluster must serve a partition, and no isolated stale leader holds on to its clients.
-fn is_available(model: &ReferenceModel, place: Place) -> bool {
-    let mut replicas = model.copies(place).iter();
+fn is_available(model: &ReferenceModel, partition_ref: PartitionRef) -> bool {
+    let mut replicas = model.replicas(partition_ref).iter();
     let has_stranded_leader = replicas
         .any(|(node, replica)| model.is_left_behind(*node) && replica.runs && replica.leads);
-    model.can_go_on(place)
-        && !model.is_offline(place)
+    model.can_go_on(partition_ref)
+        && !model.is_offline(partition_ref)
         && !model.is_beyond_any()
         && !has_stranded_leader
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::{StateCheck, Violation, sim_time};
 use crate::{
     application::{GroupObservation, NO_OFFSET},
-    history::Place,
+    history::PartitionRef,
     model::health::Health,
     time::SimTime,
 };
@@ -15,12 +15,12 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct CommittedOffsets {
     /// The commits that may have been applied.
-    attempts: BTreeMap<Place, Vec<Attempt>>,
-    acknowledged: BTreeMap<Place, Vec<Acknowledged>>,
+    attempts: BTreeMap<PartitionRef, Vec<Attempt>>,
+    acknowledged: BTreeMap<PartitionRef, Vec<Acknowledged>>,
     /// When each tenure was first confirmed.
     member_since: BTreeMap<(usize, u32), SimTime>,
     /// The last commit that was found missing, and when.
-    expired: BTreeMap<Place, (Acknowledged, SimTime)>,
+    expired: BTreeMap<PartitionRef, (Acknowledged, SimTime)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -49,26 +49,29 @@ impl CommittedOffsets {
     ) -> StateCheck {
         match observation {
             GroupObservation::Committing { offsets, once } => {
-                for (place, offset) in offsets {
+                for (partition_ref, offset) in offsets {
                     let attempt = Attempt {
                         offset: *offset,
                         request: once.then_some((client, now)),
                         applied_by: SimTime::NEVER,
                     };
-                    self.attempts.entry(*place).or_default().push(attempt);
+                    self.attempts
+                        .entry(*partition_ref)
+                        .or_default()
+                        .push(attempt);
                 }
             }
             GroupObservation::Committed { sent, offsets, .. } => {
                 let sent = sim_time(*sent);
-                for (place, offset) in offsets {
-                    let mut attempts = self.attempts.entry(*place).or_default().iter_mut();
+                for (partition_ref, offset) in offsets {
+                    let mut attempts = self.attempts.entry(*partition_ref).or_default().iter_mut();
                     if let Some(attempt) =
                         attempts.rfind(|attempt| attempt.request == Some((client, sent)))
                     {
                         attempt.applied_by = now;
                     }
                     self.acknowledged
-                        .entry(*place)
+                        .entry(*partition_ref)
                         .or_default()
                         .push(Acknowledged {
                             offset: *offset,
@@ -83,8 +86,8 @@ impl CommittedOffsets {
                 }
             }
             GroupObservation::Fetched { sent, offsets } => {
-                for (place, offset) in offsets {
-                    self.check_fetched(health, now, sim_time(*sent), *place, *offset)?;
+                for (partition_ref, offset) in offsets {
+                    self.check_fetched(health, now, sim_time(*sent), *partition_ref, *offset)?;
                 }
             }
             GroupObservation::Confirmed { tenure, sent } => {
@@ -101,10 +104,10 @@ impl CommittedOffsets {
         health: &Health,
         now: SimTime,
         sent: SimTime,
-        place: Place,
+        partition_ref: PartitionRef,
         offset: i64,
     ) -> StateCheck {
-        let acknowledged = self.acknowledged.get(&place).into_iter().flatten();
+        let acknowledged = self.acknowledged.get(&partition_ref).into_iter().flatten();
         let newest = acknowledged
             .filter(|commit| commit.at <= sent)
             .max_by_key(|commit| commit.sent)
@@ -117,11 +120,16 @@ impl CommittedOffsets {
         let is_valid = match newest {
             None if offset == NO_OFFSET => true,
             Some(commit) if offset == NO_OFFSET && may_expire(commit.sent) => {
-                self.expired.insert(place, (commit, now));
+                self.expired.insert(partition_ref, (commit, now));
                 true
             }
             _ => {
-                let mut attempts = self.attempts.get(&place).into_iter().flatten().rev();
+                let mut attempts = self
+                    .attempts
+                    .get(&partition_ref)
+                    .into_iter()
+                    .flatten()
+                    .rev();
                 attempts.any(|attempt| {
                     attempt.offset == offset
                         && newest.is_none_or(|newest| attempt.applied_by > newest.sent)
@@ -141,8 +149,8 @@ impl CommittedOffsets {
             offset: None,
             guarantee: "OffsetFetch returns the last acknowledged commit or a concurrent one",
             seen: format!(
-                "a request of {sent} returned {offset} for place {}; {newest}",
-                place.0
+                "a request of {sent} returned {offset} for partition_ref {}; {newest}",
+                partition_ref.0
             ),
         };
         Err((violation, since))
@@ -151,7 +159,7 @@ impl CommittedOffsets {
     /// Fails if a commit vanished between `since` and `until`, during which the client was a member.
     fn check_expiry(&self, client: usize, since: SimTime, until: SimTime) -> StateCheck {
         let mut expired = self.expired.iter();
-        let Some((place, (commit, missed))) =
+        let Some((partition_ref, (commit, missed))) =
             expired.find(|(_, (commit, missed))| since <= commit.sent && *missed <= until)
         else {
             return Ok(());
@@ -161,8 +169,8 @@ impl CommittedOffsets {
             offset: None,
             guarantee: "offsets do not expire while the group has a member",
             seen: format!(
-                "offset {} of place {}, acknowledged at {}, was gone at {missed}; client {client} has been a member since {since}",
-                commit.offset, place.0, commit.at
+                "offset {} of partition_ref {}, acknowledged at {}, was gone at {missed}; client {client} has been a member since {since}",
+                commit.offset, partition_ref.0, commit.at
             ),
         };
         Err((violation, since))

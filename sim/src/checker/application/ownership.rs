@@ -11,7 +11,7 @@ use seedlog_core::protocol::ErrorCode;
 use super::{StateCheck, Violation, sim_time};
 use crate::{
     application::{GroupObservation, paired_tenure},
-    history::Place,
+    history::PartitionRef,
     model::ReferenceModel,
     time::SimTime,
 };
@@ -31,12 +31,12 @@ pub(super) struct Ownership {
 #[derive(Debug, Default)]
 struct Tenure {
     /// When each partition was acquired.
-    owns: BTreeMap<Place, SimTime>,
+    owns: BTreeMap<PartitionRef, SimTime>,
     confirmed_at: SimTime,
     /// When it first got an assignment, or sent the request that did.
     began: Option<SimTime>,
     /// The first takeover of each partition.
-    superseded: BTreeMap<Place, Takeover>,
+    superseded: BTreeMap<PartitionRef, Takeover>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +45,7 @@ struct Takeover {
     by: usize,
     /// When the older of the two tenures began.
     since: SimTime,
-    place: Place,
+    partition_ref: PartitionRef,
 }
 
 impl Ownership {
@@ -59,16 +59,28 @@ impl Ownership {
             GroupObservation::Subscribed { heartbeats } => {
                 self.clients.insert(client, *heartbeats);
             }
-            GroupObservation::Owns { tenure, places } => {
+            GroupObservation::Owns {
+                tenure,
+                partition_refs,
+            } => {
                 // A late commit's claim is as old as the assignment that it comes from.
                 let origin = self.tenures.get(&(client, paired_tenure(*tenure)));
-                let acquired = |place| origin?.owns.get(place).copied();
-                let claimed_at = places.iter().filter_map(acquired).min().unwrap_or(now);
+                let acquired = |partition_ref| origin?.owns.get(partition_ref).copied();
+                let claimed_at = partition_refs
+                    .iter()
+                    .filter_map(acquired)
+                    .min()
+                    .unwrap_or(now);
                 let Tenure { owns, began, .. } = self.tenures.entry((client, *tenure)).or_default();
                 began.get_or_insert(claimed_at);
-                *owns = places
+                *owns = partition_refs
                     .iter()
-                    .map(|place| (*place, owns.get(place).copied().unwrap_or(now)))
+                    .map(|partition_ref| {
+                        (
+                            *partition_ref,
+                            owns.get(partition_ref).copied().unwrap_or(now),
+                        )
+                    })
                     .collect();
                 self.changed_at = now;
             }
@@ -96,7 +108,7 @@ impl Ownership {
                 return self.check_valid(
                     (client, *tenure),
                     sim_time(*sent),
-                    |place| offsets.contains_key(place),
+                    |partition_ref| offsets.contains_key(partition_ref),
                     "CommitFenced",
                     guarantee,
                 );
@@ -121,17 +133,19 @@ impl Ownership {
         let began = confirmed.began.map_or(sent, |began| began.min(sent));
         confirmed.began = Some(began);
         for other in self.tenures.values_mut() {
-            let shared = other
-                .owns
-                .iter()
-                .filter(|(place, since)| **since < sent && confirmed.owns.contains_key(place));
-            for (place, _) in shared {
-                other.superseded.entry(*place).or_insert_with(|| Takeover {
-                    at: now,
-                    by: key.0,
-                    since: began.min(other.began.unwrap_or(began)),
-                    place: *place,
-                });
+            let shared = other.owns.iter().filter(|(partition_ref, since)| {
+                **since < sent && confirmed.owns.contains_key(partition_ref)
+            });
+            for (partition_ref, _) in shared {
+                other
+                    .superseded
+                    .entry(*partition_ref)
+                    .or_insert_with(|| Takeover {
+                        at: now,
+                        by: key.0,
+                        since: began.min(other.began.unwrap_or(began)),
+                        partition_ref: *partition_ref,
+                    });
             }
         }
         confirmed.confirmed_at = now;
@@ -142,7 +156,7 @@ impl Ownership {
         &self,
         key: (usize, u32),
         sent: SimTime,
-        concerns: impl Fn(&Place) -> bool,
+        concerns: impl Fn(&PartitionRef) -> bool,
         checker: &'static str,
         guarantee: &'static str,
     ) -> StateCheck {
@@ -152,20 +166,20 @@ impl Ownership {
             .into_iter()
             .flat_map(|tenure| tenure.superseded.values().copied());
         let takeover = takeovers
-            .filter(|it| concerns(&it.place))
+            .filter(|it| concerns(&it.partition_ref))
             .min_by_key(|it| it.at);
         let Some(Takeover {
             at,
             by,
-            place,
+            partition_ref,
             since,
         }) = takeover.filter(|takeover| takeover.at < sent)
         else {
             return Ok(());
         };
         let seen = format!(
-            "client {by} was confirmed as owner of place {} at {at} while client {} held it, whose request of {sent} succeeded",
-            place.0, key.0
+            "client {by} was confirmed as owner of partition_ref {} at {at} while client {} held it, whose request of {sent} succeeded",
+            partition_ref.0, key.0
         );
         let violation = Violation {
             checker,
@@ -208,16 +222,16 @@ impl Ownership {
                 self.served_at
             ));
         }
-        for place in model.places().of_applications() {
+        for partition_ref in model.partition_table().of_applications() {
             let owners = self
                 .tenures
                 .values()
-                .filter(|tenure| tenure.owns.contains_key(&place))
+                .filter(|tenure| tenure.owns.contains_key(&partition_ref))
                 .count();
             if owners != 1 {
                 return Some(format!(
                     "{} has {owners} owners",
-                    model.places().partition(place)
+                    model.partition_table().partition(partition_ref)
                 ));
             }
         }
@@ -241,7 +255,7 @@ mod tests {
         let at = |ms| SimTime::START.plus_millis(ms);
         let owns = |tenure| GroupObservation::Owns {
             tenure,
-            places: [Place(0)].into(),
+            partition_refs: [PartitionRef(0)].into(),
         };
         let confirmed = |tenure, ms| GroupObservation::Confirmed {
             tenure,
@@ -265,14 +279,14 @@ mod tests {
     fn commit_is_fenced_only_for_the_partition_that_was_taken_over() {
         let at = |ms| SimTime::START.plus_millis(ms);
         let (tenure, sent) = (1, |ms| Instant::ORIGIN.plus_millis(ms));
-        let owns = |places: &[usize]| GroupObservation::Owns {
+        let owns = |partition_refs: &[usize]| GroupObservation::Owns {
             tenure,
-            places: places.iter().copied().map(Place).collect(),
+            partition_refs: partition_refs.iter().copied().map(PartitionRef).collect(),
         };
-        let commit = |place| GroupObservation::Committed {
+        let commit = |partition_ref| GroupObservation::Committed {
             tenure,
             sent: sent(50),
-            offsets: [(Place(place), 7)].into(),
+            offsets: [(PartitionRef(partition_ref), 7)].into(),
         };
         let mut ownership = Ownership::default();
         for (ms, client, observation) in [
@@ -289,7 +303,8 @@ mod tests {
         ] {
             assert!(ownership.observe(at(ms), client, &observation).is_ok());
         }
-        let accepted = [0, 1, 2].map(|place| ownership.observe(at(51), 0, &commit(place)).is_ok());
+        let accepted = [0, 1, 2]
+            .map(|partition_ref| ownership.observe(at(51), 0, &commit(partition_ref)).is_ok());
         assert_eq!(accepted, [true, false, false]);
     }
 }

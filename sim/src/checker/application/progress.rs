@@ -3,7 +3,7 @@
 use super::{Violation, is_available};
 use crate::{
     application::{GroupObservation, Offsets},
-    history::Place,
+    history::PartitionRef,
     model::ReferenceModel,
 };
 
@@ -15,12 +15,12 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Returns the first offset that is neither processed nor deleted.
-    fn next(&self, model: &ReferenceModel, place: Place) -> i64 {
+    fn next(&self, model: &ReferenceModel, partition_ref: PartitionRef) -> i64 {
         self.consumed
-            .get(&place)
+            .get(&partition_ref)
             .copied()
             .unwrap_or(0)
-            .max(model.start(place))
+            .max(model.start(partition_ref))
     }
 
     pub(super) fn observe(
@@ -29,12 +29,17 @@ impl Progress {
         client: usize,
         observation: &GroupObservation,
     ) -> Result<(), Violation> {
-        let GroupObservation::Consumed { place, from, to } = *observation else {
+        let GroupObservation::Consumed {
+            partition_ref,
+            from,
+            to,
+        } = *observation
+        else {
             return Ok(());
         };
-        let next = self.next(model, place);
-        self.consumed.insert(place, next.max(to));
-        if from <= next || model.is_corrupt_everywhere(place) {
+        let next = self.next(model, partition_ref);
+        self.consumed.insert(partition_ref, next.max(to));
+        if from <= next || model.is_corrupt_everywhere(partition_ref) {
             return Ok(());
         }
         Err(Violation {
@@ -43,26 +48,29 @@ impl Progress {
             guarantee: "a group skips no record",
             seen: format!(
                 "client {client} consumed {} from {from}, but no member processed {next}",
-                model.places().partition(place)
+                model.partition_table().partition(partition_ref)
             ),
         })
     }
 
     pub(super) fn check_complete(&self, model: &ReferenceModel) -> Result<(), Violation> {
-        for place in model
-            .places()
+        for partition_ref in model
+            .partition_table()
             .of_applications()
-            .filter(|place| is_available(model, *place))
+            .filter(|partition_ref| is_available(model, *partition_ref))
         {
-            let next = self.next(model, place);
-            if let Some((_, end)) = model.drained_bounds(place).filter(|(_, end)| next < *end) {
+            let next = self.next(model, partition_ref);
+            if let Some((_, end)) = model
+                .drained_bounds(partition_ref)
+                .filter(|(_, end)| next < *end)
+            {
                 return Err(Violation {
                     checker: "unseen",
                     offset: None,
                     guarantee: "once the faults are over, a group consumes every record",
                     seen: format!(
                         "{} is consumed up to {next} of {end}",
-                        model.places().partition(place)
+                        model.partition_table().partition(partition_ref)
                     ),
                 });
             }

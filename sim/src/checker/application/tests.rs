@@ -5,13 +5,13 @@ use crate::{
     batch::ValueId,
     checker::{NodeChange, Phase, Seen, bench},
     disk::{CorruptionSite, Disk},
-    history::{Acked, Acks, Note, Outcome, Places, Values, WriteId},
+    history::{Acked, Acks, Note, Outcome, PartitionTable, Values, WriteId},
     model::Guarantee,
     share::{AcknowledgeType, ShareObservation},
     workload::Target,
 };
 
-const P: Place = Place(0);
+const P: PartitionRef = PartitionRef(0);
 
 struct History {
     model: ReferenceModel,
@@ -22,8 +22,8 @@ struct History {
 
 impl History {
     fn new(groups: usize, offsets_expire: bool) -> Self {
-        let places = Places::new(vec![bench::partition()]);
-        let mut model = ReferenceModel::new(places, &[Guarantee::single(true)]);
+        let partition_refs = PartitionTable::new(vec![bench::partition()]);
+        let mut model = ReferenceModel::new(partition_refs, &[Guarantee::single(true)]);
         let retention =
             offsets_expire.then(|| (crate::group::OFFSETS_RETENTION.to_owned(), "0".to_owned()));
         model.health.of_mut(0).properties.extend(retention);
@@ -69,7 +69,7 @@ impl History {
             client,
             GroupObservation::Owns {
                 tenure: 0,
-                places: [P].into(),
+                partition_refs: [P].into(),
             },
         );
         self.heartbeat(client, self.instant());
@@ -120,7 +120,7 @@ impl History {
         for note in &[
             Note::Invoked {
                 write,
-                place: P,
+                partition_ref: P,
                 acks: Acks::All,
                 values: Values {
                     first: ValueId(0),
@@ -128,7 +128,7 @@ impl History {
                 },
                 timestamp: 0,
             },
-            Note::Answered {
+            Note::Responded {
                 write,
                 outcome: Outcome::Ok(Acked {
                     base: 0,
@@ -137,15 +137,15 @@ impl History {
                 }),
             },
             Note::Polled {
-                place: P,
+                partition_ref: P,
                 from: 0,
                 records: bench::records(0, values),
                 high_watermark: end,
                 log_start: 0,
-                asked: 0,
+                requested: 0,
             },
             Note::Drained {
-                place: P,
+                partition_ref: P,
                 start: 0,
                 end,
             },
@@ -172,29 +172,31 @@ impl History {
             partition,
             ..bench::partition()
         };
-        let places = Places::new((0..3).map(partition).collect());
+        let partition_refs = PartitionTable::new((0..3).map(partition).collect());
         let plan = SharePlan {
             nodes: 1,
             delivery_limit: 3,
             dead_letters: None,
-            state: Target::new(&places, Place(1)),
-            offsets: Target::new(&places, Place(1)),
-            data: vec![Target::new(&places, P)],
+            state: Target::new(&partition_refs, PartitionRef(1)),
+            offsets: Target::new(&partition_refs, PartitionRef(1)),
+            data: vec![Target::new(&partition_refs, P)],
             transactions: None,
         };
         let mut history = Self::new(0, false);
-        history.model = ReferenceModel::new(places, &[Guarantee::single(true); 3]);
+        history.model = ReferenceModel::new(partition_refs, &[Guarantee::single(true); 3]);
         history.checkers = history.checkers.with_share_group(Some(plan));
         history
     }
 
-    fn corrupt(&mut self, place: usize) {
+    fn corrupt(&mut self, partition_ref: usize) {
         let path = format!(
             "{}/{:020}.log",
-            self.model.places().partition(Place(place)),
+            self.model
+                .partition_table()
+                .partition(PartitionRef(partition_ref)),
             0
         );
-        self.fault(NodeChange::Damaged(&CorruptionSite { path, at: 0 }));
+        self.fault(NodeChange::Corrupted(&CorruptionSite { path, at: 0 }));
     }
 
     fn failed(&mut self) -> Option<&'static str> {
@@ -235,7 +237,7 @@ fn reissued_id_and_forgotten_sequence_are_rejected() {
     history.observe(
         0,
         Observation::OutOfOrder {
-            place: P,
+            partition_ref: P,
             previous: Some(3),
             since: Instant::ORIGIN,
         },
@@ -308,7 +310,14 @@ fn records_may_be_repeated_but_not_skipped() {
         (5, 6, None),
         (7, 8, Some("consume-skip")),
     ] {
-        history.member(0, GroupObservation::Consumed { place: P, from, to });
+        history.member(
+            0,
+            GroupObservation::Consumed {
+                partition_ref: P,
+                from,
+                to,
+            },
+        );
         assert_eq!(history.failed(), expected);
     }
 }
@@ -328,7 +337,7 @@ fn group_must_be_quiet_confirmed_and_caught_up() {
     history.member(
         0,
         GroupObservation::Consumed {
-            place: P,
+            partition_ref: P,
             from: 0,
             to: 2,
         },
@@ -338,11 +347,11 @@ fn group_must_be_quiet_confirmed_and_caught_up() {
 
 #[test]
 fn only_a_loss_in_its_own_partitions_excuses_a_share_group() {
-    for (place, is_excused) in [(0, true), (1, true), (2, false)] {
+    for (partition_ref, is_excused) in [(0, true), (1, true), (2, false)] {
         let mut history = History::of_share_group();
         let delivery = |sent| {
             Observation::Share(ShareObservation::Delivered {
-                place: P,
+                partition_ref: P,
                 offsets: 0..1,
                 count: 1,
                 sent,
@@ -362,7 +371,7 @@ fn only_a_loss_in_its_own_partitions_excuses_a_share_group() {
                 sent: history.now,
             }),
         );
-        history.corrupt(place);
+        history.corrupt(partition_ref);
         history.observe(1, delivery(history.now));
         assert_eq!(history.failed(), (!is_excused).then_some("ShareAccept"));
         assert_eq!(history.judge(), (!is_excused).then_some("ShareDelivery"));

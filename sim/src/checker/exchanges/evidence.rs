@@ -17,9 +17,9 @@ use super::{
 use crate::{
     checker::Check,
     disk::{Disk, StoredBatch},
-    model::{METADATA_FOLDER, ReferenceModel, safe_ends},
+    model::{METADATA_DIRECTORY, ReferenceModel, safe_ends},
     node::{PartitionProbe, Probe},
-    partition_table::{folder, topic_partition},
+    partition_table::{directory_name, topic_partition},
 };
 
 pub(crate) const WRITE_AHEAD: &str = "WriteAhead";
@@ -75,13 +75,13 @@ impl Evidence<'_> {
             .partitions
             .iter()
             .filter(|it| it.leads && !it.offline);
-        led.find(|it| folder(&it.partition) == directory)
+        led.find(|it| directory_name(&it.partition) == directory)
     }
 
     fn has_vote(&self, epoch: i32, candidate: i32) -> bool {
         let state = self
             .disk()
-            .read_after_power_loss(&format!("{METADATA_FOLDER}/quorum-state"));
+            .read_after_power_loss(&format!("{METADATA_DIRECTORY}/quorum-state"));
         let state = String::from_utf8_lossy(state.as_deref().unwrap_or_default());
         let number = |field: &str| {
             let (_, rest) = state.split_once(&format!("\"{field}\":"))?;
@@ -98,11 +98,11 @@ impl Evidence<'_> {
         let is_durable_snapshot = |name: &String| {
             SnapshotId::from_file_name(name).is_some_and(|id| id.end_offset >= end)
                 && disk
-                    .read_after_power_loss(&format!("{METADATA_FOLDER}/{name}"))
+                    .read_after_power_loss(&format!("{METADATA_DIRECTORY}/{name}"))
                     .is_some()
         };
-        safe_ends(disk, METADATA_FOLDER).durable >= end
-            || disk.names_in(METADATA_FOLDER).any(is_durable_snapshot)
+        safe_ends(disk, METADATA_DIRECTORY).durable >= end
+            || disk.names_in(METADATA_DIRECTORY).any(is_durable_snapshot)
     }
 
     fn has_log_start(&self, topic: &str, partition: i32, offset: i64) -> bool {
@@ -133,14 +133,15 @@ impl Evidence<'_> {
         };
         let partition =
             topic_partition(topic, records::partition_of(owner, image.partition_count()));
-        let directory = folder(&partition);
-        let place = self.model.places().place(&partition);
-        if place.is_some_and(|place| self.model.is_lossy(place)) {
+        let directory = directory_name(&partition);
+        let partition_ref = self.model.partition_table().partition_ref(&partition);
+        if partition_ref.is_some_and(|partition_ref| self.model.is_lossy(partition_ref)) {
             return true;
         }
 
         let was_committed = |batch: &StoredBatch| {
-            let committed = place.and_then(|place| self.model.committed_at(place, batch.base));
+            let committed = partition_ref
+                .and_then(|partition_ref| self.model.committed_at(partition_ref, batch.base));
             committed.is_some_and(|it| it.epoch == batch.leader_epoch)
         };
         if let Some(led) = self.led(&directory) {
@@ -153,7 +154,9 @@ impl Evidence<'_> {
         }
 
         // Another node has the coordinator. Only the model knows what that has committed.
-        if place.is_none_or(|place| self.model.promise(place).copies <= 1) {
+        if partition_ref
+            .is_none_or(|partition_ref| self.model.guarantee(partition_ref).replication_factor <= 1)
+        {
             return true;
         }
         let has = |disk: &&Disk| {
@@ -180,7 +183,8 @@ impl Evidence<'_> {
 
         let mut is_uncommitted = false;
         for coordinator in coordinators {
-            for (batch, bytes) in newest_first(self.disk(), &folder(&coordinator.partition)) {
+            for (batch, bytes) in newest_first(self.disk(), &directory_name(&coordinator.partition))
+            {
                 if any_record(bytes, is_decision) {
                     if batch.last < coordinator.high_watermark {
                         return true;

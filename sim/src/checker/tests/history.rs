@@ -7,12 +7,12 @@ use crate::checker::{
 
 fn polled(from: i64, values: &[u64], high_watermark: i64, sent: SimTime) -> Note {
     Note::Polled {
-        place: Place(0),
+        partition_ref: PartitionRef(0),
         from,
         records: records(from, values),
         high_watermark,
         log_start: 0,
-        asked: sent.as_nanos(),
+        requested: sent.as_nanos(),
     }
 }
 

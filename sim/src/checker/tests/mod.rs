@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     disk::{CorruptionSite, Disk},
-    history::{Acks, Note, Place},
+    history::{Acks, Note, PartitionRef},
     model::{Guarantee, safe_ends},
     node::{PartitionProbe, Probe},
     time::SimTime,
@@ -95,7 +95,7 @@ fn lose_tail<C: Checker>(bench: &mut Bench<C>, node: usize, cause: Cause) {
     match cause {
         Cause::Power => bench.lose_power(before),
         Cause::Restore => bench.node(NodeChange::Restored { before }),
-        Cause::Corruption => bench.node(NodeChange::Damaged(&done)),
+        Cause::Corruption => bench.node(NodeChange::Corrupted(&done)),
         Cause::Broker => {}
     }
     bench.show_disks();
@@ -194,7 +194,7 @@ fn restored_directory_loses_the_records_that_a_longer_stale_tail_replaces() {
         let mut bench = acknowledged(LostWrite, policy(true, 1), isr);
         bench.disk = Disk::new(1);
         log(&mut bench.disk, &[(0, 5), (5, 12)]);
-        bench.node(NodeChange::Damaged(&CorruptionSite::new("t-0/0.log", 0)));
+        bench.node(NodeChange::Corrupted(&CorruptionSite::new("t-0/0.log", 0)));
         bench.drain(FIRST_HALF);
         assert_eq!(!bench.rejects("at offset 5"), is_allowed);
     }
@@ -331,7 +331,7 @@ fn restore_to_below_the_log_start_loses_the_offsets_in_between() {
     bench.disk = Disk::new(1);
     log(&mut bench.disk, &[(0, 5)]);
     bench.node(NodeChange::Restored { before });
-    assert_eq!(bench.model().gap(0, Place(0)), Some(5));
+    assert_eq!(bench.model().gap(0, PartitionRef(0)), Some(5));
 }
 
 /// Cluster seed 0xb7012.
@@ -356,10 +356,10 @@ fn deposed_leader_may_report_an_end_that_its_successor_lost() {
             bench.on(node);
             bench.pass_millis(10);
             let note = Note::Bounds {
-                place: Place(0),
+                partition_ref: PartitionRef(0),
                 start: None,
                 end: Some(end),
-                asked: bench.now().as_nanos(),
+                requested: bench.now().as_nanos(),
             };
             bench.caused_note(note, Some(bench.disk.step()));
         }
@@ -475,7 +475,7 @@ fn holder_with_an_io_error_may_be_awaited_but_not_a_corrupt_one() {
             at: None,
             reason,
         });
-        let is_due = bench.model().must_have_leader(Place(0));
+        let is_due = bench.model().must_have_leader(PartitionRef(0));
         assert_eq!(is_due, reason != io_error);
     }
 }
@@ -492,7 +492,7 @@ fn first_leader_may_be_awaited_although_it_was_never_seen_to_lead() {
             bench.on(1);
             bench.node(NodeChange::LeftBehind);
         }
-        assert_eq!(bench.model().must_have_leader(Place(0)), !is_lost);
+        assert_eq!(bench.model().must_have_leader(PartitionRef(0)), !is_lost);
     }
 }
 
@@ -614,9 +614,9 @@ fn replica_may_stay_out_of_the_isr_only_to_keep_records_that_left_the_log() {
             bench.probe(replica(node, &[1, 2], end));
         }
 
-        assert_eq!(bench.model().is_stranded(2, Place(0)), has_left_log);
+        assert_eq!(bench.model().is_stranded(2, PartitionRef(0)), has_left_log);
         bench.drop_uploaded(20);
-        assert_eq!(bench.model().is_stranded(2, Place(0)), has_left_log);
+        assert_eq!(bench.model().is_stranded(2, PartitionRef(0)), has_left_log);
     }
 }
 
@@ -628,7 +628,7 @@ fn replica_may_stay_out_of_the_isr_if_its_disk_undid_a_truncation() {
         bench.probe(replica(2, &[1, 2], 5));
         log(&mut bench.disk, &[(5, 6)]);
         bench.probe(replica(2, &[1, 2], 6));
-        assert_eq!(bench.model().is_stranded(2, Place(0)), is_excused);
+        assert_eq!(bench.model().is_stranded(2, PartitionRef(0)), is_excused);
     }
 }
 

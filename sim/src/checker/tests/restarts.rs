@@ -3,7 +3,7 @@
 use seedlog_core::storage::{FileId, FileOp, FilePath, LogDirId};
 
 use super::{ALL, Availability, NodeChange, acknowledged, policy};
-use crate::history::Place;
+use crate::history::PartitionRef;
 
 /// Cluster seeds 0x760043, 0x7600be and 0x7600da.
 #[test]
@@ -27,6 +27,9 @@ fn crash_of_a_starting_process_is_unclean_although_the_marker_is_still_there() {
         if has_crashed {
             bench.node(NodeChange::Crashed);
         }
-        assert_eq!(bench.model().must_have_leader(Place(0)), !has_crashed);
+        assert_eq!(
+            bench.model().must_have_leader(PartitionRef(0)),
+            !has_crashed
+        );
     }
 }

@@ -11,12 +11,13 @@ use self::long::LongFaults;
 use super::world::{TEST, World};
 use crate::{
     disk::Survival,
-    network::{Cut, Ends},
-    plan::Fault,
+    network::{Ends, NetworkPath},
+    plan::{ClockFault, Fault, Glob, PlannedDiskFault, node_id},
     random::Streams,
     time::SimTime,
     trace::StepKind,
 };
+use seedlog_core::ids::NodeId;
 
 /// The duration of a fault that lasts until the test ends it: 35 years.
 const UNTIL_HEALED_MS: u64 = 1 << 40;
@@ -37,8 +38,39 @@ pub(super) enum Action {
     Pause(Victim),
     Isolate(Victim),
     PowerLoss(usize),
+    Device(usize, DeviceFault),
     /// Separates these brokers from the other brokers.
     Partition(BTreeSet<usize>),
+}
+
+/// A fault of a broker's disk or clock.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum DeviceFault {
+    FullDisk,
+    StalledDisk { for_ms: u64 },
+    FailedFsync,
+    ClockJump { by_ms: i64 },
+}
+
+impl DeviceFault {
+    fn planned(self, node: NodeId, for_ms: u64) -> Fault {
+        let disk = |fault| Fault::Disk { node, fault };
+        match self {
+            Self::FullDisk => disk(PlannedDiskFault::Full { room: 0, for_ms }),
+            Self::StalledDisk { for_ms } => disk(PlannedDiskFault::Stall {
+                for_ms,
+                syncs_only: false,
+            }),
+            Self::FailedFsync => disk(PlannedDiskFault::FailSync {
+                file: Glob::new("*"),
+                times: 1,
+            }),
+            Self::ClockJump { by_ms } => Fault::Clock {
+                node,
+                fault: ClockFault::Jump { by_ms },
+            },
+        }
+    }
 }
 
 /// Marks a fault as drawn from the seed.
@@ -281,7 +313,7 @@ impl World {
             }
             Action::Crash(victim) | Action::Pause(victim) => !self.is_running(victim),
             Action::PowerLoss(node) => !self.cluster.is_node_running(node),
-            Action::Isolate(Victim::Broker(_)) | Action::Partition(_) => false,
+            Action::Isolate(Victim::Broker(_)) | Action::Partition(_) | Action::Device(..) => false,
         }
     }
 
@@ -310,24 +342,31 @@ impl World {
                     .apply(&Fault::power_loss(node, for_ms, Survival::Scattered));
                 return Some(Due::Start(Victim::Broker(node)));
             }
-            Action::Pause(Victim::Broker(node)) => {
-                self.cluster.apply(&Fault::Pause { node, for_ms })
+            Action::Pause(Victim::Broker(node)) => self.cluster.apply(&Fault::Pause {
+                node: node_id(node),
+                for_ms,
+            }),
+            Action::Isolate(Victim::Broker(node)) => self.block(node, Ends::All, for_ms),
+            Action::Device(node, fault) => {
+                self.cluster.apply(&fault.planned(node_id(node), for_ms))
             }
-            Action::Isolate(Victim::Broker(node)) => self.cut(node, Ends::All, for_ms),
             Action::Partition(ref side) => {
                 for other in (0..self.addresses.len()).filter(|node| !side.contains(node)) {
                     side.iter()
-                        .for_each(|node| self.cut(*node, Ends::Node(other), for_ms));
+                        .for_each(|node| self.block(*node, Ends::Node(node_id(other)), for_ms));
                 }
             }
         }
         None
     }
 
-    fn cut(&mut self, node: usize, others: Ends, for_ms: u64) {
-        for (from, to) in [(Ends::Node(node), others), (others, Ends::Node(node))] {
-            self.cluster.apply(&Fault::Cut {
-                cut: Cut::all_listeners(from, to),
+    fn block(&mut self, node: usize, others: Ends, for_ms: u64) {
+        for (from, to) in [
+            (Ends::Node(node_id(node)), others),
+            (others, Ends::Node(node_id(node))),
+        ] {
+            self.cluster.apply(&Fault::NetworkPartition {
+                blocked: NetworkPath::all_listeners(from, to),
                 for_ms,
             });
         }
@@ -364,6 +403,22 @@ impl World {
             Action::Pause(victim) => (victim, "paused"),
             Action::Isolate(victim) => (victim, "isolated"),
             Action::PowerLoss(node) => (Victim::Broker(node), "power loss, down"),
+            Action::Device(node, DeviceFault::FullDisk) => (Victim::Broker(node), "disk full"),
+            Action::Device(node, DeviceFault::StalledDisk { for_ms }) => {
+                return (
+                    format!("broker {}", node_id(node)),
+                    format!("disk stalled for {for_ms} ms"),
+                );
+            }
+            Action::Device(node, DeviceFault::FailedFsync) => {
+                (Victim::Broker(node), "next fsync fails")
+            }
+            Action::Device(node, DeviceFault::ClockJump { by_ms }) => {
+                return (
+                    format!("broker {}", node_id(node)),
+                    format!("clock jumps by {by_ms} ms"),
+                );
+            }
             Action::Partition(ref side) => {
                 let ids: Vec<usize> = side.iter().map(|node| node + 1).collect();
                 return (

@@ -21,15 +21,18 @@ impl Timeline {
             .iter()
             .enumerate()
             .filter(|(index, entry)| entry.kind != Kind::Detail || *index >= first_detail);
-        let partitions = self.replicas.0.iter().map(|(place, history)| {
-            let name = place.map_or_else(|| METADATA.to_owned(), |place| names.partition(place));
+        let partitions = self.replicas.0.iter().map(|(partition_ref, history)| {
+            let name = partition_ref.map_or_else(
+                || METADATA.to_owned(),
+                |partition_ref| names.partition(partition_ref),
+            );
             partition(&name, history)
         });
         let failure = report.findings.failed.first().map(|finding| {
             json!({
                 "checker": finding.checker,
                 "at": finding.at,
-                "guarantee": names.translate(&finding.promised),
+                "guarantee": names.translate(&finding.guarantee),
                 "observed": names.translate(&finding.seen),
                 "partition": self.focus.partition(names),
                 "offset": self.focus.offset,

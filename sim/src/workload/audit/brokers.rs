@@ -6,7 +6,7 @@ use seedlog_core::protocol::{ClientRequest, ErrorCode, KafkaUuid, messages as m}
 
 use crate::{
     application::Observation,
-    history::Place,
+    history::PartitionRef,
     random::Stream,
     workload::{
         Target,
@@ -26,7 +26,7 @@ pub(super) struct Brokers {
     /// A request failed in a way that lets it take effect later.
     pub(super) has_lost_request: bool,
     nodes: usize,
-    leaders: BTreeMap<Place, (usize, KafkaUuid)>,
+    leaders: BTreeMap<PartitionRef, (usize, KafkaUuid)>,
     connections: BTreeMap<usize, Connection>,
 }
 
@@ -64,7 +64,7 @@ impl Brokers {
             };
             if last != ErrorCode::ConcurrentTransactions.code() {
                 self.has_lost_request = true;
-                self.forget(target.place);
+                self.forget(target.partition_ref);
             }
             self.io.sleep(attempt * attempt * 8).await;
         }
@@ -95,13 +95,13 @@ impl Brokers {
         self.call_node(leader, version, request).await
     }
 
-    pub(super) fn forget(&mut self, place: Place) {
-        self.leaders.remove(&place);
+    pub(super) fn forget(&mut self, partition_ref: PartitionRef) {
+        self.leaders.remove(&partition_ref);
     }
 
     /// Returns a partition's leader and topic id.
     pub(super) async fn locate(&mut self, target: &Target) -> Step<(usize, KafkaUuid)> {
-        if !self.leaders.contains_key(&target.place) {
+        if !self.leaders.contains_key(&target.partition_ref) {
             let topics = Some(vec![message!(m::MetadataRequestTopic {
                 name: Some(text(&target.topic))
             })]);
@@ -114,11 +114,12 @@ impl Brokers {
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             let found = partitions.find(|found| found.partition_index == target.partition);
             let leader = found.and_then(|found| wire::node(found.leader_id));
-            self.leaders
-                .extend(leader.map(|leader| (target.place, (leader, response.topics[0].topic_id))));
+            self.leaders.extend(
+                leader.map(|leader| (target.partition_ref, (leader, response.topics[0].topic_id))),
+            );
             require(leader.is_some(), "no leader")?;
         }
-        Ok(self.leaders[&target.place])
+        Ok(self.leaders[&target.partition_ref])
     }
 
     async fn call_node<R: ClientRequest>(

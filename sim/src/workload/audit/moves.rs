@@ -158,7 +158,7 @@ async fn log_directory(broker: &Connection, target: &Target) -> Step {
 
 pub(super) async fn decommission(auditor: &mut Auditor) -> Step {
     let broker = &auditor.any_broker().await?;
-    let id = NodeId((auditor.plan.target.place.0 % auditor.plan.nodes) as i32 + 1);
+    let id = NodeId((auditor.plan.target.partition_ref.0 % auditor.plan.nodes) as i32 + 1);
     let command = BalanceCommand::Decommission {
         broker: id,
         dry_run: false,

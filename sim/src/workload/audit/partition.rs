@@ -31,7 +31,7 @@ impl Partition {
     /// Connects to the leader of the audit's target.
     pub(super) async fn target(auditor: &mut Auditor) -> Step<Self> {
         let target = auditor.plan.target.clone();
-        auditor.basis = Basis::Log(target.place);
+        auditor.basis = Basis::Log(target.partition_ref);
         Self::leader(auditor, &target.topic, target.partition).await
     }
 

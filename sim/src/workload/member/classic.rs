@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     group::{Protocol, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS},
-    history::Place,
+    history::PartitionRef,
     workload::wire,
 };
 
@@ -27,7 +27,7 @@ const EMBEDDED_VERSION: i16 = 3;
 pub(super) fn join_request(
     profile: &Profile,
     identity: &Identity,
-    owned: &BTreeSet<Place>,
+    owned: &BTreeSet<PartitionRef>,
 ) -> JoinGroupRequestData {
     let owned = profile
         .by_topic(owned)
@@ -92,7 +92,7 @@ fn assign(
     profile: &Profile,
     joined: &JoinGroupResponseData,
 ) -> Result<Vec<SyncGroupRequestAssignment>, String> {
-    let mut claims: BTreeMap<&str, BTreeSet<Place>> = BTreeMap::new();
+    let mut claims: BTreeMap<&str, BTreeSet<PartitionRef>> = BTreeMap::new();
     for member in &joined.members {
         let (_, subscription) = consumer::decode_subscription(&member.metadata)
             .map_err(|fault| format!("subscription: {fault:?}"))?;
@@ -103,24 +103,24 @@ fn assign(
             .filter(|_| profile.protocol == Protocol::Cooperative)
         {
             for partition in &owned.partitions {
-                claimed.insert(profile.place(&owned.topic, *partition)?);
+                claimed.insert(profile.partition_ref(&owned.topic, *partition)?);
             }
         }
     }
     let assignments = claims.keys().enumerate().map(|(index, member)| {
-        let is_free = |place: &Place| {
+        let is_free = |partition_ref: &PartitionRef| {
             claims
                 .iter()
-                .all(|(other, claimed)| other == member || !claimed.contains(place))
+                .all(|(other, claimed)| other == member || !claimed.contains(partition_ref))
         };
-        let places = profile
-            .places()
+        let partition_refs = profile
+            .partition_refs()
             .skip(index)
             .step_by(claims.len())
             .filter(is_free)
             .collect();
         let topics = profile
-            .by_topic(&places)
+            .by_topic(&partition_refs)
             .map(|(topic, _, partitions)| AssignedPartitions {
                 topic,
                 partitions,
@@ -144,7 +144,7 @@ fn assign(
 pub(super) fn read_sync(
     profile: &Profile,
     bytes: &Bytes,
-) -> Result<Option<BTreeSet<Place>>, Failure> {
+) -> Result<Option<BTreeSet<PartitionRef>>, Failure> {
     let response = wire::decode::<SyncGroupRequestData>(profile.versions.sync, bytes)?;
     check(response.error_code)?;
     if response.assignment.is_empty() {
@@ -152,13 +152,13 @@ pub(super) fn read_sync(
     }
     let (_, assignment) = consumer::decode_assignment(&response.assignment)
         .map_err(|fault| format!("assignment: {fault:?}"))?;
-    let mut places = BTreeSet::new();
+    let mut partition_refs = BTreeSet::new();
     for assigned in &assignment.assigned_partitions {
         for partition in &assigned.partitions {
-            places.insert(profile.place(&assigned.topic, *partition)?);
+            partition_refs.insert(profile.partition_ref(&assigned.topic, *partition)?);
         }
     }
-    Ok(Some(places))
+    Ok(Some(partition_refs))
 }
 
 pub(super) fn heartbeat_request(profile: &Profile, identity: &Identity) -> HeartbeatRequestData {

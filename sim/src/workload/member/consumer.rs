@@ -15,7 +15,7 @@ use super::{
     fetcher::Fetcher,
     profile::{Identity, Profile},
 };
-use crate::{group::REBALANCE_TIMEOUT_MS, history::Place, random::Stream, workload::wire};
+use crate::{group::REBALANCE_TIMEOUT_MS, history::PartitionRef, random::Stream, workload::wire};
 
 pub(super) const VERSION: i16 = 1;
 
@@ -25,7 +25,7 @@ pub(super) struct Heartbeats {
     assignor: Option<&'static str>,
     by_regex: bool,
     /// The partitions last reported as owned; `None` makes the next heartbeat a full one.
-    reported: Option<BTreeSet<Place>>,
+    reported: Option<BTreeSet<PartitionRef>>,
 }
 
 impl Heartbeats {
@@ -67,9 +67,9 @@ impl Heartbeats {
         if self.reported.as_ref() != Some(&owned) {
             let topics = profile
                 .by_topic(&owned)
-                .map(|(_, place, partitions)| TopicPartitions {
+                .map(|(_, partition_ref, partitions)| TopicPartitions {
                     topic_id: fetcher
-                        .topic_id(place)
+                        .topic_id(partition_ref)
                         .expect("an owned topic is known")
                         .into(),
                     partitions,
@@ -113,22 +113,22 @@ pub(super) fn read_heartbeat(
     profile: &Profile,
     fetcher: &Fetcher,
     bytes: &Bytes,
-) -> Result<(i32, Option<BTreeSet<Place>>), Failure> {
+) -> Result<(i32, Option<BTreeSet<PartitionRef>>), Failure> {
     let response = wire::decode::<ConsumerGroupHeartbeatRequestData>(VERSION, bytes)?;
     check(response.error_code)?;
     let Some(assignment) = response.assignment else {
         return Ok((response.member_epoch, None));
     };
-    let mut places = BTreeSet::new();
+    let mut partition_refs = BTreeSet::new();
     for assigned in &assignment.topic_partitions {
         let id = Uuid::from(assigned.topic_id);
         let topic = profile
             .topics()
-            .find(|(_, targets)| fetcher.topic_id(targets[0].place) == Some(id));
+            .find(|(_, targets)| fetcher.topic_id(targets[0].partition_ref) == Some(id));
         let (name, _) = topic.ok_or_else(|| format!("assigned topic {id} is not subscribed to"))?;
         for partition in &assigned.partitions {
-            places.insert(profile.place(&name, *partition)?);
+            partition_refs.insert(profile.partition_ref(&name, *partition)?);
         }
     }
-    Ok((response.member_epoch, Some(places)))
+    Ok((response.member_epoch, Some(partition_refs)))
 }

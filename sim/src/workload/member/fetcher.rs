@@ -11,7 +11,7 @@ use seedlog_core::{
 use crate::{
     application::{GroupObservation, NO_OFFSET, Offsets},
     client::{ClientInput, ClientOutput},
-    history::{Note, Place},
+    history::{Note, PartitionRef},
     random::Stream,
     workload::{
         reader::{EARLIEST, next_position},
@@ -23,9 +23,9 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Fetcher {
     versions: Versions,
-    router: Router<(Place, Position)>,
-    owned: BTreeMap<Place, Position>,
-    turn: Place,
+    router: Router<(PartitionRef, Position)>,
+    owned: BTreeMap<PartitionRef, Position>,
+    turn: PartitionRef,
     next_at: Instant,
 }
 
@@ -45,23 +45,28 @@ impl Fetcher {
             versions,
             router: Router::new(nodes, home, targets, versions, stream).with_topic_ids(),
             owned: BTreeMap::new(),
-            turn: Place(0),
+            turn: PartitionRef(0),
             next_at: Instant::ORIGIN,
         }
     }
 
-    pub(super) fn topic_id(&self, place: Place) -> Option<Uuid> {
-        self.router.found(place.0).map(|found| found.topic_id)
+    pub(super) fn topic_id(&self, partition_ref: PartitionRef) -> Option<Uuid> {
+        self.router
+            .found(partition_ref.0)
+            .map(|found| found.topic_id)
     }
 
-    pub(super) fn owned(&self) -> BTreeSet<Place> {
+    pub(super) fn owned(&self) -> BTreeSet<PartitionRef> {
         self.owned.keys().copied().collect()
     }
 
-    pub(super) fn assign(&mut self, places: &BTreeSet<Place>) {
-        self.owned.retain(|place, _| places.contains(place));
-        for place in places {
-            self.owned.entry(*place).or_insert(Position::Unknown);
+    pub(super) fn assign(&mut self, partition_refs: &BTreeSet<PartitionRef>) {
+        self.owned
+            .retain(|partition_ref, _| partition_refs.contains(partition_ref));
+        for partition_ref in partition_refs {
+            self.owned
+                .entry(*partition_ref)
+                .or_insert(Position::Unknown);
         }
     }
 
@@ -73,8 +78,8 @@ impl Fetcher {
 
     /// Starts newly assigned partitions at their committed offsets.
     pub(super) fn resume(&mut self, committed: &Offsets) {
-        for (place, offset) in committed {
-            if let Some(position @ Position::Unknown) = self.owned.get_mut(place) {
+        for (partition_ref, offset) in committed {
+            if let Some(position @ Position::Unknown) = self.owned.get_mut(partition_ref) {
                 *position = if *offset == NO_OFFSET {
                     Position::Earliest
                 } else {
@@ -84,37 +89,43 @@ impl Fetcher {
         }
     }
 
-    pub(super) fn positions(&self) -> impl Iterator<Item = (Place, i64)> {
+    pub(super) fn positions(&self) -> impl Iterator<Item = (PartitionRef, i64)> {
         self.owned
             .iter()
-            .filter_map(|(place, position)| match position {
-                Position::At(offset) => Some((*place, *offset)),
+            .filter_map(|(partition_ref, position)| match position {
+                Position::At(offset) => Some((*partition_ref, *offset)),
                 Position::Unknown | Position::Earliest => None,
             })
     }
 
     /// Returns what the input let the member consume.
     pub(super) fn handle(&mut self, now: Now, input: ClientInput) -> Option<GroupObservation> {
-        let RouterEvent::Response((place, position), bytes) =
+        let RouterEvent::Response((partition_ref, position), bytes) =
             self.router.handle(now, input).pop()?
         else {
             return None;
         };
-        if self.owned.get(&place) != Some(&position) {
+        if self.owned.get(&partition_ref) != Some(&position) {
             return None;
         }
-        let next = self.read(place, position, &bytes).unwrap_or_else(|what| {
-            self.router.note(Note::Garbled { what });
-            None
-        });
+        let next = self
+            .read(partition_ref, position, &bytes)
+            .unwrap_or_else(|what| {
+                self.router.note(Note::Garbled { what });
+                None
+            });
         // A deposed leader returns no error, so metadata is also refreshed now and then.
         if next.is_none() || self.router.stream().one_in(20) {
             self.router.invalidate_metadata(now);
         }
-        self.owned.insert(place, next?);
+        self.owned.insert(partition_ref, next?);
         match (position, next?) {
             (Position::At(from), Position::At(to)) if to > from => {
-                Some(GroupObservation::Consumed { place, from, to })
+                Some(GroupObservation::Consumed {
+                    partition_ref,
+                    from,
+                    to,
+                })
             }
             _ => None,
         }
@@ -123,11 +134,11 @@ impl Fetcher {
     /// Returns the position after a response; `None` after an error.
     fn read(
         &mut self,
-        place: Place,
+        partition_ref: PartitionRef,
         position: Position,
         bytes: &Bytes,
     ) -> Result<Option<Position>, String> {
-        let target = self.router.target(place.0);
+        let target = self.router.target(partition_ref.0);
         let Position::At(from) = position else {
             return Ok(self.versions.listed(bytes, target)?.ok().map(Position::At));
         };
@@ -137,7 +148,7 @@ impl Fetcher {
                 let next = next_position(&fetched.records).max(from);
                 if from < next && next < fetched.high_watermark {
                     // A response ends with its segment; catch up before the next partition's turn.
-                    self.turn = place;
+                    self.turn = partition_ref;
                     self.next_at = Instant::ORIGIN;
                 }
                 Some(Position::At(next))
@@ -147,16 +158,16 @@ impl Fetcher {
         })
     }
 
-    fn next(&self) -> Option<(Place, Position)> {
+    fn next(&self) -> Option<(PartitionRef, Position)> {
         let owned = self
             .owned
             .iter()
-            .map(|(place, position)| (*place, *position));
-        let ready = owned.filter(|(place, position)| {
-            *position != Position::Unknown && self.router.is_ready(place.0)
+            .map(|(partition_ref, position)| (*partition_ref, *position));
+        let ready = owned.filter(|(partition_ref, position)| {
+            *position != Position::Unknown && self.router.is_ready(partition_ref.0)
         });
         ready
-            .min_by_key(|(place, _)| *place < self.turn)
+            .min_by_key(|(partition_ref, _)| *partition_ref < self.turn)
             .filter(|_| self.router.working() == 0)
     }
 
@@ -166,16 +177,17 @@ impl Fetcher {
     }
 
     pub(super) fn fetch(&mut self, now: Now) {
-        let Some((place, position)) = self.next().filter(|_| self.next_at <= now.instant) else {
+        let Some((partition_ref, position)) = self.next().filter(|_| self.next_at <= now.instant)
+        else {
             return;
         };
-        self.turn = Place(place.0 + 1);
+        self.turn = PartitionRef(partition_ref.0 + 1);
         self.next_at = now
             .instant
             .plus_millis(self.router.stream().within(50..=500));
         let (target, found) = (
-            self.router.target(place.0).clone(),
-            self.router.found(place.0),
+            self.router.target(partition_ref.0).clone(),
+            self.router.found(partition_ref.0),
         );
         let options = FetchOptions {
             max_wait_ms: 0,
@@ -185,13 +197,13 @@ impl Fetcher {
         };
         let node = self
             .router
-            .leader(place.0)
+            .leader(partition_ref.0)
             .expect("a ready target has a leader");
         self.router.send(
             now,
             node,
             LIMIT_MS,
-            Some((place, position)),
+            Some((partition_ref, position)),
             |id| match position {
                 Position::At(from) => self.versions.fetch(id, &target, from, options),
                 Position::Unknown | Position::Earliest => {

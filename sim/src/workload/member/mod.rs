@@ -28,7 +28,7 @@ use crate::{
     application::{Application, GroupObservation, Observation, Offsets},
     client::{Client, ClientInput, ClientOutput},
     group::{HEARTBEAT_INTERVAL_MS, MemberFault, MemberPlan, Protocol},
-    history::Place,
+    history::PartitionRef,
     random::{Stream, Streams},
 };
 
@@ -54,9 +54,9 @@ struct Process {
     step: Step,
     heartbeats: Heartbeats,
     /// When a KIP-848 revocation completes, and what the member keeps.
-    revoking: Option<(Instant, BTreeSet<Place>)>,
+    revoking: Option<(Instant, BTreeSet<PartitionRef>)>,
     /// The partitions claimed in the last JoinGroup.
-    claimed: BTreeSet<Place>,
+    claimed: BTreeSet<PartitionRef>,
     committed: Offsets,
     heartbeat_at: Instant,
     commit_at: Instant,
@@ -180,10 +180,13 @@ impl Member {
             .push(Observation::Group(self.group, observation));
     }
 
-    fn own(&mut self, places: BTreeSet<Place>) {
-        self.fetcher.assign(&places);
+    fn own(&mut self, partition_refs: BTreeSet<PartitionRef>) {
+        self.fetcher.assign(&partition_refs);
         let tenure = self.process.identity.tenure;
-        self.observe(GroupObservation::Owns { tenure, places });
+        self.observe(GroupObservation::Owns {
+            tenure,
+            partition_refs,
+        });
     }
 
     /// Gives up all partitions.
@@ -211,18 +214,18 @@ impl Member {
         self.wakes_at = now.instant.plus_millis(after_ms);
     }
 
-    fn uncommitted(&self) -> impl Iterator<Item = (Place, i64)> {
-        self.fetcher
-            .positions()
-            .filter(|(place, offset)| self.process.committed.get(place) != Some(offset))
+    fn uncommitted(&self) -> impl Iterator<Item = (PartitionRef, i64)> {
+        self.fetcher.positions().filter(|(partition_ref, offset)| {
+            self.process.committed.get(partition_ref) != Some(offset)
+        })
     }
 
     /// Returns the most urgent task, and when it can be done.
     fn next_task(&self) -> Option<(Instant, Task)> {
         let ready_at = self.coordinator.ready_at()?.max(self.wakes_at);
         self.profile
-            .places()
-            .try_for_each(|place| self.fetcher.topic_id(place).map(drop))?;
+            .partition_refs()
+            .try_for_each(|partition_ref| self.fetcher.topic_id(partition_ref).map(drop))?;
         let (process, at_once) = (&self.process, Instant::ORIGIN);
         let is_stable = matches!(process.step, Step::Stable);
         let commit = if process.commits_first {
@@ -348,7 +351,7 @@ impl Member {
         self.process.heartbeat_at = sent.plus_millis(HEARTBEAT_INTERVAL_MS.into());
         match (self.profile.protocol, &self.process.step) {
             (Protocol::Manual, _) => {
-                self.own(self.profile.places().collect());
+                self.own(self.profile.partition_refs().collect());
                 self.process.step = Step::Stable;
                 self.process.heartbeat_at = Instant::NEVER;
                 self.observations

@@ -24,7 +24,7 @@ pub(super) fn commit_request(
         let partitions = targets.iter().filter_map(|target| {
             Some(OffsetCommitRequestPartition {
                 partition_index: target.partition,
-                committed_offset: *offsets.get(&target.place)?,
+                committed_offset: *offsets.get(&target.partition_ref)?,
                 ..Default::default()
             })
         });
@@ -54,8 +54,8 @@ pub(super) fn read_commit(profile: &Profile, bytes: &Bytes) -> Result<(), Failur
 
 /// Requests all subscribed partitions, so that members check each other's commits.
 pub(super) fn fetch_request(profile: &Profile, identity: &Identity) -> OffsetFetchRequestData {
-    let (group_id, places) = (profile.group.clone(), profile.places().collect());
-    let topics = profile.by_topic(&places);
+    let (group_id, partition_refs) = (profile.group.clone(), profile.partition_refs().collect());
+    let topics = profile.by_topic(&partition_refs);
     if profile.versions.fetch < 8 {
         let topics = topics.map(|(name, _, partition_indexes)| OffsetFetchRequestTopic {
             name,
@@ -95,7 +95,7 @@ pub(super) fn read_fetch(profile: &Profile, bytes: &Bytes) -> Result<Offsets, Fa
         for partition in &topic.partitions {
             check(partition.error_code)?;
             offsets.insert(
-                profile.place(&topic.name, partition.partition_index)?,
+                profile.partition_ref(&topic.name, partition.partition_index)?,
                 partition.committed_offset,
             );
         }
@@ -106,13 +106,13 @@ pub(super) fn read_fetch(profile: &Profile, bytes: &Bytes) -> Result<Offsets, Fa
             for partition in &topic.partitions {
                 check(partition.error_code)?;
                 offsets.insert(
-                    profile.place(&topic.name, partition.partition_index)?,
+                    profile.partition_ref(&topic.name, partition.partition_index)?,
                     partition.committed_offset,
                 );
             }
         }
     }
-    if offsets.len() != profile.places().count() {
+    if offsets.len() != profile.partition_refs().count() {
         return Err(format!("OffsetFetch response lacks partitions: {offsets:?}").into());
     }
     Ok(offsets)

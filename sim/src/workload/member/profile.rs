@@ -6,7 +6,7 @@ use seedlog_core::protocol::KafkaString;
 
 use crate::{
     group::{MemberPlan, Protocol},
-    history::Place,
+    history::PartitionRef,
     random::Stream,
     workload::Target,
 };
@@ -82,8 +82,8 @@ impl Profile {
         }
     }
 
-    pub(super) fn places(&self) -> impl Iterator<Item = Place> + use<> {
-        (0..self.targets.len()).map(Place)
+    pub(super) fn partition_refs(&self) -> impl Iterator<Item = PartitionRef> + use<> {
+        (0..self.targets.len()).map(PartitionRef)
     }
 
     /// Returns the subscribed partitions, topic by topic.
@@ -95,23 +95,27 @@ impl Profile {
     /// Groups partitions by topic: its name, its first partition index, and the partition numbers.
     pub(super) fn by_topic(
         &self,
-        places: &BTreeSet<Place>,
-    ) -> impl Iterator<Item = (KafkaString, Place, Vec<i32>)> {
+        partition_refs: &BTreeSet<PartitionRef>,
+    ) -> impl Iterator<Item = (KafkaString, PartitionRef, Vec<i32>)> {
         self.topics().filter_map(|(name, targets)| {
             let chosen = targets
                 .iter()
-                .filter(|target| places.contains(&target.place));
+                .filter(|target| partition_refs.contains(&target.partition_ref));
             let partitions: Vec<i32> = chosen.map(|target| target.partition).collect();
-            (!partitions.is_empty()).then_some((name, targets[0].place, partitions))
+            (!partitions.is_empty()).then_some((name, targets[0].partition_ref, partitions))
         })
     }
 
-    pub(super) fn place(&self, topic: &KafkaString, partition: i32) -> Result<Place, String> {
+    pub(super) fn partition_ref(
+        &self,
+        topic: &KafkaString,
+        partition: i32,
+    ) -> Result<PartitionRef, String> {
         let mut targets = self.targets.iter();
         let target =
             targets.find(|target| target.topic == topic.as_str() && target.partition == partition);
         target
-            .map(|target| target.place)
+            .map(|target| target.partition_ref)
             .ok_or_else(|| format!("{topic}-{partition} is not subscribed to"))
     }
 }

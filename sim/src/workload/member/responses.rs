@@ -15,7 +15,7 @@ use super::{Failure, Member, Request, Step, check, classic, consumer, offsets};
 use crate::{
     application::{GroupObservation, Observation, Offsets},
     group::Protocol,
-    history::Place,
+    history::PartitionRef,
     workload::wire,
 };
 
@@ -86,8 +86,8 @@ impl Member {
         self.observe(GroupObservation::Confirmed { tenure, sent });
     }
 
-    fn on_assigned(&mut self, places: BTreeSet<Place>) {
-        self.own(places);
+    fn on_assigned(&mut self, partition_refs: BTreeSet<PartitionRef>) {
+        self.own(partition_refs);
         self.observations
             .push(Observation::Activity(match self.profile.protocol {
                 Protocol::Consumer => "consumer-assignment",
@@ -125,7 +125,7 @@ impl Member {
         if !inherits
             && assignment
                 .as_ref()
-                .is_some_and(|places| self.process.claimed.is_subset(places))
+                .is_some_and(|partition_refs| self.process.claimed.is_subset(partition_refs))
         {
             self.process.step = Step::Stable;
         }

@@ -7,7 +7,7 @@ use seedlog_core::time::{Instant, Now};
 use super::{Member, profile::Identity};
 use crate::{
     application::{GroupObservation, Offsets, paired_tenure},
-    history::Place,
+    history::PartitionRef,
 };
 
 /// A frozen process that still believes in its assignment.
@@ -33,15 +33,18 @@ impl Member {
     }
 
     /// An asynchronous commit from before a revocation leaves late, with the previous epoch and partitions of several owners.
-    pub(super) fn delay_commit(&mut self, now: Now, kept: &BTreeSet<Place>) {
+    pub(super) fn delay_commit(&mut self, now: Now, kept: &BTreeSet<PartitionRef>) {
         let offsets: Offsets = self.fetcher.positions().collect();
-        let places = &offsets.keys().copied().collect::<BTreeSet<_>>() - kept;
-        if places.is_empty() || self.zombie.is_some() || self.stream.one_in(2) {
+        let partition_refs = &offsets.keys().copied().collect::<BTreeSet<_>>() - kept;
+        if partition_refs.is_empty() || self.zombie.is_some() || self.stream.one_in(2) {
             return;
         }
         // The claim on the revoked partitions is a tenure of its own.
         let tenure = paired_tenure(self.process.identity.tenure);
-        self.observe(GroupObservation::Owns { tenure, places });
+        self.observe(GroupObservation::Owns {
+            tenure,
+            partition_refs,
+        });
         self.zombie = Some(Zombie {
             identity: Identity {
                 tenure,

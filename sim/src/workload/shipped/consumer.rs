@@ -16,7 +16,7 @@ use crate::{
     application::{Application, GroupObservation, NO_OFFSET, Observation, Offsets},
     client::{Client, ClientInput, ClientOutput},
     group::{HEARTBEAT_INTERVAL_MS, MemberFault, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS},
-    history::{Note, Place},
+    history::{Note, PartitionRef},
     random::Stream,
     workload::Target,
 };
@@ -26,14 +26,14 @@ pub(crate) struct ShippedConsumer {
     group: usize,
     commit_confirms_member: bool,
     config: GroupConfig,
-    places: BTreeMap<TopicPartition, Place>,
+    partition_refs: BTreeMap<TopicPartition, PartitionRef>,
     machine: GroupConsumer,
     sockets: Sockets,
     tenure: u32,
     /// When the member last gained or released an assignment.
     changed_at: Instant,
     /// When each offset was first stored in this tenure: no commit of it was sent earlier.
-    stored: BTreeMap<(Place, i64), Instant>,
+    stored: BTreeMap<(PartitionRef, i64), Instant>,
     /// Until when the process is down or stalled, and the inputs that wait for it.
     suspended: Option<(Instant, Vec<ClientInput>)>,
     /// How long the process will be away once it has closed.
@@ -63,11 +63,12 @@ impl ShippedConsumer {
         let named = |target: &Target| {
             (
                 crate::partition_table::topic_partition(&target.topic, target.partition),
-                target.place,
+                target.partition_ref,
             )
         };
-        let places: BTreeMap<TopicPartition, Place> = targets.iter().map(named).collect();
-        let topics = places
+        let partition_refs: BTreeMap<TopicPartition, PartitionRef> =
+            targets.iter().map(named).collect();
+        let topics = partition_refs
             .keys()
             .filter(|named| named.partition == 0)
             .map(|named| named.topic.clone());
@@ -82,7 +83,7 @@ impl ShippedConsumer {
             commit_confirms_member,
             machine: machine(&sockets, &config, &mut stream),
             config,
-            places,
+            partition_refs,
             sockets,
             tenure: 0,
             changed_at: Instant::ORIGIN,
@@ -124,30 +125,38 @@ impl ShippedConsumer {
             GroupEvent::Assigned { offsets, .. } => {
                 let offsets: Offsets = offsets
                     .iter()
-                    .map(|(named, offset)| (self.places[named], offset.unwrap_or(NO_OFFSET)))
+                    .map(|(named, offset)| {
+                        (self.partition_refs[named], offset.unwrap_or(NO_OFFSET))
+                    })
                     .collect();
                 let sent = std::mem::replace(&mut self.changed_at, now.instant);
                 self.stored.clear();
                 self.observe(GroupObservation::Owns {
                     tenure,
-                    places: offsets.keys().copied().collect(),
+                    partition_refs: offsets.keys().copied().collect(),
                 });
                 self.observe(GroupObservation::Fetched { sent, offsets });
                 self.observations
                     .push(Observation::Activity("shipped-assignment"));
             }
             GroupEvent::Consumer(ConsumerEvent::Batch(batch)) => {
-                let (place, from, to) = (
-                    self.places[&batch.partition],
+                let (partition_ref, from, to) = (
+                    self.partition_refs[&batch.partition],
                     batch.records[0].offset,
                     batch.next_offset,
                 );
-                self.observe(GroupObservation::Consumed { place, from, to });
+                self.observe(GroupObservation::Consumed {
+                    partition_ref,
+                    from,
+                    to,
+                });
                 self.observe(GroupObservation::Committing {
-                    offsets: [(place, to)].into(),
+                    offsets: [(partition_ref, to)].into(),
                     once: false,
                 });
-                self.stored.entry((place, to)).or_insert(now.instant);
+                self.stored
+                    .entry((partition_ref, to))
+                    .or_insert(now.instant);
                 self.machine.store_offset(&batch.partition, to);
             }
             // The command exits on a corrupt batch, and a supervisor starts it again.
@@ -159,11 +168,11 @@ impl ShippedConsumer {
             GroupEvent::Committed { offsets, .. } => {
                 let offsets: Offsets = offsets
                     .iter()
-                    .map(|(named, offset)| (self.places[named], *offset))
+                    .map(|(named, offset)| (self.partition_refs[named], *offset))
                     .collect();
-                let stored = offsets
-                    .iter()
-                    .filter_map(|(place, offset)| self.stored.get(&(*place, *offset)));
+                let stored = offsets.iter().filter_map(|(partition_ref, offset)| {
+                    self.stored.get(&(*partition_ref, *offset))
+                });
                 let sent = stored.max().copied().unwrap_or(Instant::ORIGIN);
                 self.observe(GroupObservation::Committed {
                     tenure,

@@ -19,7 +19,7 @@ use crate::{
     batch::ValueId,
     client::{Client, ClientInput, ClientOutput},
     group::{HEARTBEAT_INTERVAL_MS, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS},
-    history::Place,
+    history::PartitionRef,
     random::Stream,
     time::SimTime,
     transaction::{INPUT_TOPIC, LoopPlan, Read, TIMEOUT_MS, TransactionId, TransactionObservation},
@@ -52,7 +52,7 @@ struct Process {
     input_end: Option<i64>,
     offset_sent: SimTime,
     /// The writes of the open transaction.
-    writes: Vec<(Place, ValueId)>,
+    writes: Vec<(PartitionRef, ValueId)>,
 }
 
 impl ShippedProcessor {
@@ -189,7 +189,7 @@ impl ShippedProcessor {
                 let range = process.input.end..batch.next_offset;
                 process.input.end = range.end;
                 self.observe(TransactionObservation::Read(Read {
-                    place: self.plan.input().place,
+                    partition_ref: self.plan.input().partition_ref,
                     range,
                     records,
                 }));
@@ -222,7 +222,7 @@ impl ShippedProcessor {
                 .producer
                 .send(now, record)
                 .expect("the transaction has just begun");
-            process.writes.push((target.place, value));
+            process.writes.push((target.partition_ref, value));
         }
         let input = crate::partition_table::topic_partition(INPUT_TOPIC, 0);
         process

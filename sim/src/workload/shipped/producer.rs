@@ -83,7 +83,7 @@ impl ShippedProducer {
         let write = WriteId(value);
         self.sockets.note(Note::Invoked {
             write,
-            place: target.place,
+            partition_ref: target.partition_ref,
             acks: Acks::All,
             values: Values {
                 first: ValueId(value),
@@ -118,13 +118,13 @@ impl ShippedProducer {
             };
             let (write, acknowledged) = (WriteId(record.token), matches!(outcome, Outcome::Ok(_)));
             if report.transmissions > 1 {
-                self.sockets.note(Note::Answered {
+                self.sockets.note(Note::Responded {
                     write,
                     outcome: Outcome::Unknown(DISCONNECTED),
                 });
                 self.sockets.note(Note::Transmitted { write });
             }
-            self.sockets.note(Note::Answered { write, outcome });
+            self.sockets.note(Note::Responded { write, outcome });
             self.sockets.note(Note::Settled {
                 write,
                 acknowledged,

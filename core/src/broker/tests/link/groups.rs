@@ -67,7 +67,7 @@ impl Link {
     }
 
     #[track_caller]
-    fn assert_refused(&mut self, words: &str) {
+    fn assert_rejected(&mut self, words: &str) {
         let notes = self.promote().expect("the promotion waits");
         assert!(notes.contains(words), "{notes}");
     }
@@ -96,7 +96,7 @@ fn regular_commits_hold_a_promotion_up_whatever_the_group_once_was() {
         link.commit("orders", 1);
         link.run(15_000);
         link.commit("orders", 2);
-        link.assert_refused(REGULAR);
+        link.assert_rejected(REGULAR);
         link.run(40_000);
         assert_eq!(link.status().phase, Phase::Promoted);
     }
@@ -121,7 +121,7 @@ fn restart_at_any_point_loses_no_sighting() {
         maybe_restart(&mut link);
         link.run(6_000);
         maybe_restart(&mut link);
-        link.assert_refused(REGULAR);
+        link.assert_rejected(REGULAR);
         // A gap that spans the restart counts as a minute.
         link.run(if restart_before < 3 { 95_000 } else { 45_000 });
         assert_eq!(link.status().phase, Phase::Promoted, "{restart_before}");
@@ -138,7 +138,7 @@ fn commits_count_from_before_the_link_selected_the_group() {
     }
     link.run(3_000);
     link.alter(".*", "");
-    link.assert_refused(REGULAR);
+    link.assert_rejected(REGULAR);
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn pause_loses_no_sighting() {
         link.command(action);
         link.run(200);
     }
-    link.assert_refused(REGULAR);
+    link.assert_rejected(REGULAR);
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn group_that_the_pattern_misses_is_named_until_it_is_selected_or_excluded() {
         let mut link = Link::new().with_group();
         link.alter("billing-*", "");
         link.commit("orders", 2);
-        link.assert_refused("`seedlog link alter move --groups='billing-*|billing-eu'`");
+        link.assert_rejected("`seedlog link alter move --groups='billing-*|billing-eu'`");
         link.alter(groups, excluded);
         assert_eq!(link.promote(), None);
 
@@ -201,7 +201,7 @@ fn members_without_subscriptions_read_the_topics_of_their_offsets() {
         response.groups[0].protocol_type = text("connect");
         response.groups[0].members = vec![DescribedGroupMember::default()];
     });
-    link.assert_refused("group billing-eu still reads orders");
+    link.assert_rejected("group billing-eu still reads orders");
     link.edit::<OffsetFetchRequestData>(|response| response.topics.clear());
     assert_eq!(link.promote(), None);
 }
@@ -241,7 +241,7 @@ fn streams_and_share_groups_are_in_the_way_only_of_their_own_topics() {
 fn group_that_is_listed_twice_is_read_from_its_coordinator() {
     let mut link = Link::new().with_group();
     link.edit::<ListGroupsRequestData>(|response| response.groups.clear());
-    link.assert_refused("the coordinator of group billing-eu does not list it");
+    link.assert_rejected("the coordinator of group billing-eu does not list it");
     link.edit::<ListGroupsRequestData>(|response| response.groups.extend_from_within(..));
     assert_eq!(link.promote(), None);
 }

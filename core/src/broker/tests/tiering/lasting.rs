@@ -148,14 +148,14 @@ fn lookup_by_time_outlasts_a_failed_download() {
 fn marks_of_earlier_claims_leave_the_store() {
     let mut cluster = Cluster::tiered();
     cluster.fill();
-    let marks = cluster
+    let markers = cluster
         .objects
         .keys()
         .filter(|it| it.starts_with("clusters/"));
     // Three brokers and the last few of some seventy claims.
     assert!(
-        (4..12).contains(&marks.clone().count()),
+        (4..12).contains(&markers.clone().count()),
         "{:#?}",
-        Vec::from_iter(marks)
+        Vec::from_iter(markers)
     );
 }

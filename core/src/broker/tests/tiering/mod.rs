@@ -12,7 +12,32 @@ use super::{
     cluster::{Net, REPLICA},
     producer::{outcome, request},
 };
-use crate::{batch::BatchIter, controller::{decide::remote_logs::commit_request, image::{Manifest, MetadataImage}}, ids::{Epoch, NodeId, TopicIdPartition}, protocol::{ErrorCode, health::Condition, messages::{AlterConfigsResource, AlterableConfig, CreatableReplicaAssignment, CreatableTopicConfig, DeleteRecordsPartition, DeleteRecordsRequestData, DeleteRecordsTopic, DeleteTopicsRequestData, FetchRequestData, IncrementalAlterConfigsRequestData, wire::{fetch_request::FetchPartition, fetch_response::PartitionData}}, text}, remote::{StoreError, StoreOp, StoreResult, keys::{Keys, ObjectName}}, test_requests::{creatable_topic, create_topics_request, fetch_topic}, broker::Call};
+use crate::{
+    batch::BatchIter,
+    broker::Call,
+    controller::{
+        decide::remote_logs::commit_request,
+        image::{Manifest, MetadataImage},
+    },
+    ids::{Epoch, NodeId, TopicIdPartition},
+    protocol::{
+        ErrorCode,
+        health::Condition,
+        messages::{
+            AlterConfigsResource, AlterableConfig, CreatableReplicaAssignment,
+            CreatableTopicConfig, DeleteRecordsPartition, DeleteRecordsRequestData,
+            DeleteRecordsTopic, DeleteTopicsRequestData, FetchRequestData,
+            IncrementalAlterConfigsRequestData,
+            wire::{fetch_request::FetchPartition, fetch_response::PartitionData},
+        },
+        text,
+    },
+    remote::{
+        StoreError, StoreOp, StoreResult,
+        keys::{Keys, ObjectName},
+    },
+    test_requests::{creatable_topic, create_topics_request, fetch_topic},
+};
 
 type Config = (&'static str, &'static str);
 
@@ -48,7 +73,7 @@ struct Cluster {
     objects: BTreeMap<String, Bytes>,
     is_store_down: bool,
     /// A node that cannot reach the store.
-    cut_off: Option<usize>,
+    isolated: Option<usize>,
     /// A part of the keys that cannot be written.
     denied_puts: Option<&'static str>,
     /// Every request with a multiple of this number fails.
@@ -71,7 +96,7 @@ impl Cluster {
             net,
             objects: BTreeMap::new(),
             is_store_down: false,
-            cut_off: None,
+            isolated: None,
             denied_puts: None,
             failing_period: None,
             store_requests: 0,
@@ -101,7 +126,7 @@ impl Cluster {
             let is_unlucky = (self.failing_period)
                 .is_some_and(|period| self.store_requests.is_multiple_of(period));
             let result =
-                if is_denied || is_unlucky || self.is_store_down || self.cut_off == Some(at) {
+                if is_denied || is_unlucky || self.is_store_down || self.isolated == Some(at) {
                     Err(StoreError::Failed("down".to_owned()))
                 } else {
                     perform(&mut self.objects, request.op)

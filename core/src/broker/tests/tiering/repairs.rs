@@ -139,12 +139,12 @@ fn range_that_no_disk_has_is_named_and_stops_nothing() {
 #[test]
 fn follower_keeps_its_records_until_it_has_read_them_back() {
     let mut cluster = Cluster::uploaded(&[]);
-    cluster.cut_off = Some(1);
+    cluster.isolated = Some(1);
     cluster.alter(&TIERED[1..]);
     assert_eq!((cluster.local_start(0), cluster.local_start(1)), (6, 0));
     // Only the follower has these records now.
     cluster.objects.retain(|key, _| !key.ends_with(".chunk"));
-    cluster.cut_off = None;
+    cluster.isolated = None;
     cluster.run(5);
     assert_eq!(cluster.local_start(1), 6);
     cluster.assert_readable(0, 0, 7);

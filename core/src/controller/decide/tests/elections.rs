@@ -237,7 +237,10 @@ fn min_isr_that_changes_under_a_leader_clears_who_is_eligible() {
         .image
         .replay(&ClearElrV1 { topic_name: None }.into())
         .unwrap();
-    assert_eq!(cleared, Change::ElrCleared(vec![crate::ids::TopicIdPartition::new(directory(99), 0)]));
+    assert_eq!(
+        cleared,
+        Change::ElrCleared(vec![crate::ids::TopicIdPartition::new(directory(99), 0)])
+    );
     assert_eq!(state(&fixture).2, Vec::<i32>::new());
 }
 

@@ -105,7 +105,7 @@ impl Subject {
         assert_eq!(state, (self.epoch, Some(self.leader.id)));
     }
 
-    pub(super) fn ask(&mut self, request: PeerRequest) -> PeerReply {
+    pub(super) fn round_trip(&mut self, request: PeerRequest) -> PeerReply {
         let (ticket, mut reply) = (PeerTicket(u64::MAX), None);
         self.quorum.act(self.id, |node, moment| {
             node.call(moment, |raft, cx| {
@@ -186,7 +186,8 @@ impl Subject {
             epoch,
             endpoints: Vec::new(),
         };
-        self.ask(PeerRequest::BeginQuorumEpoch(request)).error
+        self.round_trip(PeerRequest::BeginQuorumEpoch(request))
+            .error
     }
 
     pub(super) fn resign(&mut self, leader: NodeId, epoch: Epoch) -> ErrorCode {
@@ -197,11 +198,11 @@ impl Subject {
             preferred: Vec::new(),
             endpoints: Vec::new(),
         };
-        self.ask(PeerRequest::EndQuorumEpoch(request)).error
+        self.round_trip(PeerRequest::EndQuorumEpoch(request)).error
     }
 
     fn fetch(&mut self, epoch: Epoch, fetch: LogPosition) -> PeerReply {
-        self.ask(PeerRequest::Fetch(FetchLogRequest {
+        self.round_trip(PeerRequest::Fetch(FetchLogRequest {
             cluster_id: None,
             replica: self.third,
             epoch,
@@ -274,7 +275,7 @@ fn vote_request_for_another_replica_changes_nothing() {
         candidate: subject.third,
         ..subject.pre_vote()
     };
-    let reply = subject.ask(PeerRequest::Vote(request));
+    let reply = subject.round_trip(PeerRequest::Vote(request));
     assert_eq!(reply.error, ErrorCode::InvalidVoterKey);
     subject.assert_undisturbed();
 }
@@ -290,11 +291,11 @@ fn non_voter_raises_the_epoch_only_with_a_later_pre_vote_that_names_the_cluster(
     for change in changes {
         let mut request = subject.pre_vote();
         change(&mut request);
-        let reply = subject.ask(PeerRequest::Vote(request));
+        let reply = subject.round_trip(PeerRequest::Vote(request));
         assert_eq!(reply.error, ErrorCode::InconsistentVoterSet);
         subject.assert_undisturbed();
     }
-    subject.ask(PeerRequest::Vote(subject.pre_vote()));
+    subject.round_trip(PeerRequest::Vote(subject.pre_vote()));
     assert_eq!(subject.raft().epoch(), subject.epoch_plus(1));
 }
 
@@ -313,7 +314,7 @@ fn leader_counts_no_fetch_of_an_old_epoch_or_of_entries_that_it_lacks() {
 #[test]
 fn follower_serves_no_snapshot() {
     let mut subject = Subject::follower();
-    let reply = subject.ask(PeerRequest::FetchSnapshot(FetchSnapshotRequest {
+    let reply = subject.round_trip(PeerRequest::FetchSnapshot(FetchSnapshotRequest {
         cluster_id: None,
         replica: subject.third,
         epoch: subject.epoch,
@@ -401,12 +402,12 @@ fn failed_or_misplaced_chunk_ends_a_download() {
 fn pre_vote_outlasts_unavailable_voters_and_ends_at_the_leader_of_a_later_epoch() {
     let mut subject = Subject::follower();
     while !matches!(subject.next_request(), PeerRequest::Vote(_)) {}
-    let refusal = ReplyBody::Vote { granted: false };
+    let rejection = ReplyBody::Vote { granted: false };
     for _ in 0..2 {
-        subject.respond(ErrorCode::BrokerNotAvailable, refusal.clone());
+        subject.respond(ErrorCode::BrokerNotAvailable, rejection.clone());
         assert!(matches!(subject.next_request(), PeerRequest::Vote(_)));
     }
     let later = (subject.epoch_plus(1), Some(subject.third.id));
-    subject.respond_in(later, ErrorCode::FencedLeaderEpoch, refusal);
+    subject.respond_in(later, ErrorCode::FencedLeaderEpoch, rejection);
     assert_eq!((subject.raft().epoch(), subject.raft().leader_id()), later);
 }

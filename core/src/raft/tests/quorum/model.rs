@@ -73,7 +73,7 @@ impl ReferenceModel {
                     format!("node {node} loads another state at {end_offset}")
                 });
             }
-            RaftEvent::Founding
+            RaftEvent::Bootstrapping
             | RaftEvent::BecameLeader { .. }
             | RaftEvent::LostLeadership { .. }
             | RaftEvent::LeaderChanged { .. }

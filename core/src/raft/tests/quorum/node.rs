@@ -274,7 +274,7 @@ impl Incarnation {
             }
             RaftEvent::Fatal { message } => self.fatal = Some(message.clone()),
             RaftEvent::Closed => self.is_closed = true,
-            RaftEvent::Founding
+            RaftEvent::Bootstrapping
             | RaftEvent::BecameLeader { .. }
             | RaftEvent::LostLeadership { .. }
             | RaftEvent::LeaderChanged { .. }

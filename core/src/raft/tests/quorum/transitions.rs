@@ -211,7 +211,7 @@ fn voter_that_a_forced_quorum_has_superseded_neither_stands_nor_votes() {
         last: subject.raft().last_position(),
         ..subject.pre_vote()
     };
-    let reply = subject.ask(PeerRequest::Vote(request));
+    let reply = subject.round_trip(PeerRequest::Vote(request));
     assert_eq!(reply.body, ReplyBody::Vote { granted: false });
 }
 
@@ -220,16 +220,17 @@ fn empty_replica_that_is_named_leader_of_an_epoch_it_never_led_looks_for_its_dou
     let mut quorum = Quorum::new(1, 3, 0);
     quorum.start(1);
     let mut subject = Subject::of(quorum, 1);
-    let refusal = ReplyBody::Vote { granted: false };
+    let rejection = ReplyBody::Vote { granted: false };
     for (epoch, looks) in [(5, true), (4, false)] {
         while !matches!(subject.next_request(), PeerRequest::Vote(_)) {}
         let call = subject.call;
         subject.quorum.messages.clear();
         subject.call = call;
         let named = (Epoch(epoch), Some(NodeId(1)));
-        subject.respond_in(named, ErrorCode::FencedLeaderEpoch, refusal.clone());
-        let has_asked = subject.take_request().is_some() && subject.call.unwrap().0 == NodeId(1);
-        assert_eq!(has_asked, looks, "epoch {epoch}");
+        subject.respond_in(named, ErrorCode::FencedLeaderEpoch, rejection.clone());
+        let has_requested =
+            subject.take_request().is_some() && subject.call.unwrap().0 == NodeId(1);
+        assert_eq!(has_requested, looks, "epoch {epoch}");
     }
 }
 
@@ -252,7 +253,7 @@ fn observer_is_described_only_with_its_latest_directory() {
     };
     for replica in [STRANGER, wiped] {
         subject.quorum.now_us += 10_000;
-        subject.ask(PeerRequest::Fetch(FetchLogRequest {
+        subject.round_trip(PeerRequest::Fetch(FetchLogRequest {
             cluster_id: None,
             replica,
             epoch: subject.epoch,

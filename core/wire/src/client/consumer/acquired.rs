@@ -31,7 +31,7 @@ impl ConsumedBatch {
                 Ok(batch) if batch.header().attributes().is_control() => continue,
                 Ok(batch) => batch,
                 Err(fault) if fault.kind.is_incomplete() => break,
-                Err(fault) => return Err(ConsumeFault::Damaged(fault.kind)),
+                Err(fault) => return Err(ConsumeFault::Corrupt(fault.kind)),
             };
             let (header, records) = (
                 batch.header(),

@@ -87,7 +87,7 @@ impl Consumer {
         assigned.buffered = false;
         // Bytes that do not advance the position would be fetched forever.
         if position == fetched.fetch_offset && fetched.had_bytes {
-            let fault = ConsumeFault::Damaged(ScanFaultKind::Incomplete {
+            let fault = ConsumeFault::Corrupt(ScanFaultKind::Incomplete {
                 have: fetched.bytes.len(),
                 need: 0,
             });
@@ -112,7 +112,7 @@ impl Consumer {
         let batch = match batches.next() {
             Some(Ok(batch)) => batch,
             Some(Err(fault)) if !fault.kind.is_incomplete() => {
-                return Err(ConsumeFault::Damaged(fault.kind));
+                return Err(ConsumeFault::Corrupt(fault.kind));
             }
             Some(Err(_)) | None => return Ok(Step::Truncated),
         };

@@ -79,7 +79,7 @@ pub struct FetchSummary {
 pub enum ConsumeFault {
     /// The broker returned a non-retriable error.
     #[error("the broker returned {0}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     /// The topic was deleted; another one may have its name by now.
     #[error("the topic was deleted")]
     Deleted,
@@ -88,7 +88,7 @@ pub enum ConsumeFault {
     OutOfRange,
     /// A batch is corrupt.
     #[error("corrupt batch: {0}")]
-    Damaged(ScanFaultKind),
+    Corrupt(ScanFaultKind),
     /// A batch cannot be decompressed.
     #[error("cannot decompress a batch: {0}")]
     Unreadable(OpenError),
@@ -112,7 +112,7 @@ pub enum ConsumerEvent {
         offset: Offset,
     },
     /// A Fetch response arrived, with or without records.
-    Answer(FetchSummary),
+    Fetched(FetchSummary),
     /// The position lies outside of the log; it is reset, unless `Stopped` follows.
     OutOfRange {
         /// The partition.
@@ -142,7 +142,7 @@ impl ConsumerEvent {
     pub(super) const fn partition(&self) -> &TopicPartition {
         match self {
             Self::Batch(ConsumedBatch { partition, .. })
-            | Self::Answer(FetchSummary { partition, .. })
+            | Self::Fetched(FetchSummary { partition, .. })
             | Self::Positioned { partition, .. }
             | Self::OutOfRange { partition, .. }
             | Self::EndOfPartition { partition, .. }

@@ -114,7 +114,7 @@ impl Consumer {
         {
             self.fetching.remove(&leader);
             for partition in names {
-                let fault = ConsumeFault::Refused(ErrorCode::InvalidTopicException);
+                let fault = ConsumeFault::Rejected(ErrorCode::InvalidTopicException);
                 self.stop(&partition, None, fault);
             }
             return;
@@ -212,7 +212,7 @@ impl Consumer {
         let error =
             ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
         let records = response.records.unwrap_or_default();
-        self.events.push_back(ConsumerEvent::Answer(FetchSummary {
+        self.events.push_back(ConsumerEvent::Fetched(FetchSummary {
             partition: requested.partition.clone(),
             fetch_offset: requested.offset,
             error,

@@ -80,7 +80,7 @@ impl Consumer {
             .is_err()
         {
             for partition in names {
-                let fault = super::ConsumeFault::Refused(ErrorCode::InvalidTopicException);
+                let fault = super::ConsumeFault::Rejected(ErrorCode::InvalidTopicException);
                 self.stop(&partition, None, fault);
             }
         }

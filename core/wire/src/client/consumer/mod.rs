@@ -184,7 +184,7 @@ impl Consumer {
     /// Drops the events of failed fetches, which would pile up while no events are taken.
     pub(super) fn discard_fetch_errors(&mut self) {
         self.events.retain(
-            |event| !matches!(event, ConsumerEvent::Answer(response) if response.error.is_error()),
+            |event| !matches!(event, ConsumerEvent::Fetched(response) if response.error.is_error()),
         );
     }
 
@@ -322,7 +322,7 @@ impl Consumer {
             self.network.refresh.request();
             self.try_later(partition, generation);
         } else {
-            self.stop(partition, offset, ConsumeFault::Refused(error));
+            self.stop(partition, offset, ConsumeFault::Rejected(error));
         }
     }
 }

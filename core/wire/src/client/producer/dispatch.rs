@@ -114,7 +114,7 @@ impl Producer {
             .map_or(cap, Scope::produce_version_max)
             .min(cap);
         let Some(version) = self.network.version(peer, ApiKey::Produce, cap) else {
-            let failure = Failure::Refused(ErrorCode::UnsupportedVersion);
+            let failure = Failure::Rejected(ErrorCode::UnsupportedVersion);
             for (requested, batch) in batches {
                 self.finish(requested.partition, batch, failure);
             }

@@ -186,7 +186,7 @@ impl Producer {
             }
         }
         for (partition, batch) in failed {
-            self.finish(partition, batch, Failure::Refused(error));
+            self.finish(partition, batch, Failure::Rejected(error));
         }
     }
 
@@ -238,7 +238,7 @@ impl Producer {
             self.finish(
                 partition,
                 batch,
-                Failure::Refused(ErrorCode::OutOfOrderSequenceNumber),
+                Failure::Rejected(ErrorCode::OutOfOrderSequenceNumber),
             );
         }
     }

@@ -350,7 +350,7 @@ impl Producer {
                 records,
                 outcome: Outcome::Failed(Failure::Unencodable),
                 transmissions: 0,
-                refusals: 0,
+                rejections: 0,
                 message: None,
             });
         }
@@ -372,7 +372,7 @@ impl Producer {
             }],
             outcome: Outcome::Failed(failure),
             transmissions: 0,
-            refusals: 0,
+            rejections: 0,
             message: None,
         });
     }
@@ -392,7 +392,7 @@ impl Producer {
             records: batch.records,
             outcome,
             transmissions: batch.transmissions,
-            refusals: batch.rejections,
+            rejections: batch.rejections,
             message: batch.last_message,
         });
     }

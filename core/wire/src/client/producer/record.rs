@@ -123,7 +123,7 @@ pub enum Outcome {
 pub enum Failure {
     /// The broker's last error.
     #[error("{0}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     /// `delivery.timeout.ms` passed; with the last error of the batch or of one before it, if there
     /// was one.
     #[error("delivery.timeout.ms expired{}", after(.0))]
@@ -167,7 +167,7 @@ pub struct DeliveryReport {
     /// The number of send attempts. Each one that was not rejected may have appended the batch.
     pub transmissions: u32,
     /// The number of attempts rejected with an error that rules out an append.
-    pub refusals: u32,
+    pub rejections: u32,
     /// The broker's message for the last reported error.
     pub message: Option<Box<str>>,
 }

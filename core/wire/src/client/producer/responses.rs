@@ -114,7 +114,7 @@ impl Producer {
                         self.put_back(partition.clone(), half);
                     }
                 }
-                None => self.finish(partition, batch, Failure::Refused(error)),
+                None => self.finish(partition, batch, Failure::Rejected(error)),
             }
             return;
         }
@@ -130,11 +130,11 @@ impl Producer {
             {
                 sequencer.on_gap();
             }
-            self.retry(partition, batch, Failure::Refused(error));
+            self.retry(partition, batch, Failure::Rejected(error));
             return;
         }
         if !error.is_retriable() {
-            self.finish(partition, batch, Failure::Refused(error));
+            self.finish(partition, batch, Failure::Rejected(error));
             return;
         }
         let leader = &response.current_leader;
@@ -144,7 +144,7 @@ impl Producer {
         } else {
             self.network.refresh.request();
         }
-        self.retry(partition, batch, Failure::Refused(error));
+        self.retry(partition, batch, Failure::Rejected(error));
     }
 
     /// Sends a batch again later, if that is still allowed.

@@ -200,7 +200,7 @@ fn fetch_events_report_high_watermark_and_log_start() {
     let mut world = reading(mock, StartAt::Offset(5));
     world.run_for(100);
     let response = world.events.iter().find_map(|event| match event {
-        ConsumerEvent::Answer(response) => Some(response),
+        ConsumerEvent::Fetched(response) => Some(response),
         _ => None,
     });
     let response = response.unwrap();
@@ -254,7 +254,7 @@ fn non_retriable_error_stops_the_partition() {
     mock.faults.push_back(fault);
     let mut world = reading(mock, StartAt::Offset(4));
     world.run_for(5_000);
-    assert_eq!(stop(&world), Some((Some(4), ConsumeFault::Refused(error))));
+    assert_eq!(stop(&world), Some((Some(4), ConsumeFault::Rejected(error))));
     assert_eq!(world.mock.requested(ApiKey::Fetch), 1);
     let partition = topic_partition("t", 0);
     world.machine.assign(partition, StartAt::Offset(20));
@@ -322,7 +322,7 @@ fn corrupt_batch_is_never_handed_out() {
     assert_eq!(offsets(&world), [0, 1, 2, 3, 4]);
     let (offset, fault) = stop(&world).unwrap();
     assert_eq!(offset, Some(5));
-    assert!(matches!(fault, ConsumeFault::Damaged(_)));
+    assert!(matches!(fault, ConsumeFault::Corrupt(_)));
 }
 
 #[test]

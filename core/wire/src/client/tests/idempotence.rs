@@ -213,7 +213,7 @@ fn cluster_without_producer_ids_fails_only_required_idempotence() {
     assert_eq!(run(Idempotence::IfSupported).0, [0]);
     assert_eq!(
         run(Idempotence::Required).1,
-        Outcome::Failed(Failure::Refused(ErrorCode::UnsupportedVersion))
+        Outcome::Failed(Failure::Rejected(ErrorCode::UnsupportedVersion))
     );
 }
 

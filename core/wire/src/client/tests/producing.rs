@@ -71,7 +71,7 @@ fn delivered_records_are_reported_with_their_offsets() {
     let report = single(&world);
     let offsets: Vec<_> = report.delivered().map(|(t, o, _)| (t, o)).collect();
     assert_eq!(offsets, [(0, 0), (1, 1), (2, 2)]);
-    assert_eq!((report.transmissions, report.refusals), (1, 0));
+    assert_eq!((report.transmissions, report.rejections), (1, 0));
     assert_eq!(values(&world, 0), ["value 0", "value 1", "value 2"]);
     assert_eq!(world.machine.outstanding(), 0);
 }
@@ -168,7 +168,7 @@ fn lost_response_is_retried_and_may_duplicate_as_the_report_says() {
         report.outcome,
         Outcome::Delivered { base_offset: 1, .. }
     ));
-    assert_eq!((report.transmissions, report.refusals), (2, 0));
+    assert_eq!((report.transmissions, report.rejections), (2, 0));
     assert_eq!(values(&world, 0), ["value 7", "value 7"]);
 }
 
@@ -278,9 +278,9 @@ fn rejection_before_the_append_is_a_failure_and_after_it_unknown() {
         send(&mut world, record(1));
         world.run_for(1_000);
         let expected = if failed {
-            Outcome::Failed(Failure::Refused(error))
+            Outcome::Failed(Failure::Rejected(error))
         } else {
-            Outcome::Unknown(Failure::Refused(error))
+            Outcome::Unknown(Failure::Rejected(error))
         };
         let report = single(&world);
         assert_eq!(report.outcome, expected);
@@ -302,9 +302,9 @@ fn rejected_retry_leaves_an_earlier_attempt_unknown() {
     let report = single(&world);
     assert_eq!(
         report.outcome,
-        Outcome::Unknown(Failure::Refused(ErrorCode::InvalidRecord))
+        Outcome::Unknown(Failure::Rejected(ErrorCode::InvalidRecord))
     );
-    assert_eq!((report.transmissions, report.refusals), (2, 1));
+    assert_eq!((report.transmissions, report.rejections), (2, 1));
 }
 
 #[test]

@@ -193,7 +193,7 @@ impl TransactionalProducer {
 
     fn abandon_records(&mut self) {
         self.producer
-            .abandon_records(Failure::Refused(ErrorCode::TransactionAbortable));
+            .abandon_records(Failure::Rejected(ErrorCode::TransactionAbortable));
         while let Some(report) = self.producer.poll_report() {
             self.events.push_back(TransactionEvent::Delivery(report));
         }

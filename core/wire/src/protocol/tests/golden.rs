@@ -73,7 +73,7 @@ fn too_new_api_versions_get_kafkas_response() {
         0012 0000 0005");
     assert_eq!(
         decode(&frame).unwrap_err().action(),
-        FaultAction::Answer(expected)
+        FaultAction::Respond(expected)
     );
 }
 

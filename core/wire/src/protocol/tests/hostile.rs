@@ -294,7 +294,7 @@ fn only_a_wrong_version_of_api_versions_gets_a_response() {
         frame.put_i32(42);
         frame.put_slice(b"whatever follows");
         let error = decode(&frame.freeze()).unwrap_err();
-        assert!(matches!(error.action(), FaultAction::Answer(_)), "{error}");
+        assert!(matches!(error.action(), FaultAction::Respond(_)), "{error}");
     }
     for (key, version) in [
         (0, 2),

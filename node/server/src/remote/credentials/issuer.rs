@@ -104,9 +104,9 @@ impl Issuer {
                 token,
             } => (
                 "container credentials",
-                ask_agent(client, url, token_file.as_deref(), token.as_deref()),
+                fetch_from_agent(client, url, token_file.as_deref(), token.as_deref()),
             ),
-            Self::Instance(url) => ("instance role", ask_instance(client, url)),
+            Self::Instance(url) => ("instance role", fetch_from_instance(client, url)),
         };
         lease.map_err(|failure| failure.of_source(source))
     }
@@ -184,7 +184,7 @@ fn assume_role(
     lease(fields.map(|path| response.text(path)))
 }
 
-fn ask_agent(
+fn fetch_from_agent(
     client: &Client,
     url: &Uri,
     token_file: Option<&str>,
@@ -200,7 +200,7 @@ fn ask_agent(
 }
 
 /// Uses version 2 of the metadata service, and never falls back to requests without a token.
-fn ask_instance(client: &Client, url: &Uri) -> Result<Lease, Failure> {
+fn fetch_from_instance(client: &Client, url: &Uri) -> Result<Lease, Failure> {
     let base = format!("{}/latest", url.to_string().trim_end_matches('/'));
     let request = Request::put(format!("{base}/api/token"))
         .header("x-aws-ec2-metadata-token-ttl-seconds", "300");

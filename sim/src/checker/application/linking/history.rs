@@ -34,7 +34,7 @@ pub(super) struct History {
     has_failed_over: bool,
     has_early_commit: bool,
     /// The last commit that a green status has promised to be here.
-    promised: Option<usize>,
+    guarantee: Option<usize>,
     gate: Gate,
     has_offset_expired: bool,
 }
@@ -49,7 +49,7 @@ impl History {
             promoted: None,
             has_failed_over: false,
             has_early_commit: false,
-            promised: None,
+            guarantee: None,
             gate: Gate::default(),
             has_offset_expired: false,
         }
@@ -68,15 +68,15 @@ impl History {
                 ends: self.mirrors.each_ref().map(Mirror::source_end),
                 earlier_start: self.mirrors[INPUT].source_start(),
             }),
-            LinkObservation::Green { asked, age_ms } => {
+            LinkObservation::Green { requested, age_ms } => {
                 ensure!(
                     age_ms <= OFFSETS_AGE_MS_MAX + AGE_SLACK_MS,
                     "LinkStatus": "a link whose group offsets are older than their limit is not green",
                     "it is green with offsets that are {age_ms} ms old"
                 );
                 let age_ms = age_ms.min(OFFSETS_AGE_MS_MAX) + AGE_SLACK_MS;
-                let is_older = |commit: &Commit| commit.at.plus_millis(age_ms) < asked;
-                self.promised = self.promised.max(self.commits.iter().rposition(is_older));
+                let is_older = |commit: &Commit| commit.at.plus_millis(age_ms) < requested;
+                self.guarantee = self.guarantee.max(self.commits.iter().rposition(is_older));
             }
             // The pipeline's last commit may follow the request.
             LinkObservation::Stopped(Phase::Promoted) if !self.has_failed_over => {
@@ -155,7 +155,7 @@ impl History {
 
     /// Returns the time of the source's commit that the pipeline must have here, if it has none.
     pub(super) fn missing_commit_at(&self) -> Option<SimTime> {
-        let due = self.promoted.max(self.highest_stored).max(self.promised);
+        let due = self.promoted.max(self.highest_stored).max(self.guarantee);
         Some(
             self.commits
                 .get(due.filter(|_| self.last_stored.is_none())?)?
@@ -178,9 +178,9 @@ impl History {
             "the pipeline has commit {:?} instead of {least:?}", self.last_stored
         );
         ensure!(
-            self.last_stored >= self.promised,
+            self.last_stored >= self.guarantee,
             "LinkStatus": "a green status means that the group offsets are as young as it says, and as their limit",
-            "the pipeline has commit {:?} instead of {:?}", self.last_stored, self.promised
+            "the pipeline has commit {:?} instead of {:?}", self.last_stored, self.guarantee
         );
         Ok(())
     }

@@ -81,8 +81,8 @@ impl Lineage {
                 let fate = batch.is_committed(mirrored());
                 let is_aborted = fate == Some(false) || fate.is_none() && cutover < i64::MAX;
                 // A gap aborts the transactions that it cuts off.
-                let is_cut_off = *offset < self.start && !read.records.contains_key(offset);
-                if read.is_committed && fate.is_none() && !is_aborted && !is_cut_off {
+                let is_isolated = *offset < self.start && !read.records.contains_key(offset);
+                if read.is_committed && fate.is_none() && !is_aborted && !is_isolated {
                     return Some((*offset, None));
                 }
                 let is_cleaned = cleaning != Cleaning::Nothing

@@ -217,12 +217,12 @@ impl Mirror {
         if self.injected.contains(&failure.kind) {
             return Ok(());
         }
-        let is_cut_short = |lineage: &Lineage| {
+        let is_truncated = |lineage: &Lineage| {
             let mut starts = self.source_starts.iter();
             starts.any(|start| lineage.leaves_no_room_for_aborts(failure.offset, *start))
         };
         ensure!(
-            failure.kind == FailureKind::Compacted && self.lineages.iter().any(is_cut_short),
+            failure.kind == FailureKind::Compacted && self.lineages.iter().any(is_truncated),
             "MirrorFailure": "a mirror fails only for an event at its source",
             "{failure}"
         );

@@ -89,9 +89,9 @@ fn is_beyond_budget(model: &ReferenceModel) -> bool {
 fn report(context: &mut Context<'_>, violation: Violation) {
     let model = context.model;
     let is_lossy = |topic: &str| {
-        let mut places = model.places().all();
-        places.any(|it| {
-            model.places().partition(it).topic.as_str() == topic
+        let mut partition_table = model.partition_table().all();
+        partition_table.any(|it| {
+            model.partition_table().partition(it).topic.as_str() == topic
                 && may_have_lost_data(model, it, SimTime::START)
         })
     };

@@ -77,24 +77,27 @@ impl Registry {
 
 /// A compacted topic has no model. Its budget is that of the offsets in the compaction audit.
 fn may_have_lost(model: &ReferenceModel, since: SimTime) -> bool {
-    match model.places().place(&partition()) {
-        Some(place) => may_have_lost_data(model, place, since),
+    match model.partition_table().partition_ref(&partition()) {
+        Some(partition_ref) => may_have_lost_data(model, partition_ref, since),
         None => model.has_exceeded_one_disk(),
     }
 }
 
 /// No id repeats after an unclean election, unless it goes back beyond an earlier one.
 fn keeps_ids(model: &ReferenceModel) -> bool {
-    model.places().place(&partition()).is_some_and(|place| {
-        model.has_only_separate_unclean_elections(place)
-            && !model.is_corrupt_everywhere(place)
-            && !model.is_beyond_any()
-    })
+    model
+        .partition_table()
+        .partition_ref(&partition())
+        .is_some_and(|partition_ref| {
+            model.has_only_separate_unclean_elections(partition_ref)
+                && !model.is_corrupt_everywhere(partition_ref)
+                && !model.is_beyond_any()
+        })
 }
 
 fn must_serve(model: &ReferenceModel) -> bool {
-    match model.places().place(&partition()) {
-        Some(place) => is_available(model, place),
+    match model.partition_table().partition_ref(&partition()) {
+        Some(partition_ref) => is_available(model, partition_ref),
         None => model.is_whole() && !model.has_exceeded_one_disk(),
     }
 }

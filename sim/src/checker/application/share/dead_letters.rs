@@ -3,19 +3,28 @@
 use std::collections::BTreeMap;
 
 use super::history::History;
-use crate::{batch::ValueId, checker::application::Violation, history::Place, share::DeadLetter};
+use crate::{
+    batch::ValueId, checker::application::Violation, history::PartitionRef, share::DeadLetter,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct DeadLetters {
     /// The committed end of the dead-letter topic when each start offset was first seen.
-    ends: BTreeMap<(Place, i64), i64>,
+    ends: BTreeMap<(PartitionRef, i64), i64>,
     /// By source, oldest first.
-    letters: BTreeMap<(Place, i64), Vec<DeadLetter>>,
+    letters: BTreeMap<(PartitionRef, i64), Vec<DeadLetter>>,
 }
 
 impl DeadLetters {
-    pub(super) fn see_start(&mut self, place: Place, start: i64, committed_end: i64) {
-        self.ends.entry((place, start)).or_insert(committed_end);
+    pub(super) fn see_start(
+        &mut self,
+        partition_ref: PartitionRef,
+        start: i64,
+        committed_end: i64,
+    ) {
+        self.ends
+            .entry((partition_ref, start))
+            .or_insert(committed_end);
     }
 
     pub(super) fn see_topic(&mut self, letters: Vec<DeadLetter>) {
@@ -28,7 +37,7 @@ impl DeadLetters {
     /// Checks a record of the log, once the group has no lag.
     pub(super) fn check(
         &self,
-        (place, offset): (Place, i64),
+        (partition_ref, offset): (PartitionRef, i64),
         value: Option<ValueId>,
         history: &History,
         limit: i16,
@@ -42,7 +51,7 @@ impl DeadLetters {
                 seen,
             })
         };
-        let Some(letters) = self.letters.get(&(place, offset)) else {
+        let Some(letters) = self.letters.get(&(partition_ref, offset)) else {
             if history.may_be_accepted(offset) {
                 return Ok(());
             }
@@ -51,7 +60,9 @@ impl DeadLetters {
                 format!("offset {offset} was not accepted, and has no dead letter"),
             );
         };
-        let mut later_starts = self.ends.range((place, offset + 1)..=(place, i64::MAX));
+        let mut later_starts = self
+            .ends
+            .range((partition_ref, offset + 1)..=(partition_ref, i64::MAX));
         if let Some(((_, start), end)) = later_starts.find(|(_, end)| **end <= letters[0].position)
         {
             return fail(

@@ -14,7 +14,7 @@ use self::{
 use super::{Context, StateCheck, Violation, is_available, may_have_lost_data};
 use crate::{
     checker::Cause,
-    history::Place,
+    history::PartitionRef,
     model::ReferenceModel,
     share::{ShareObservation, SharePlan},
     time::SimTime,
@@ -25,9 +25,9 @@ use seedlog_core::ids::Epoch;
 #[derive(Debug)]
 pub(super) struct ShareGroup {
     plan: SharePlan,
-    histories: BTreeMap<Place, History>,
+    histories: BTreeMap<PartitionRef, History>,
     /// The offsets of committed records in the partitions that transactions write, once they are known.
-    committed: BTreeMap<Place, BTreeSet<i64>>,
+    committed: BTreeMap<PartitionRef, BTreeSet<i64>>,
     dead_letters: DeadLetters,
     waiting: String,
     is_final: bool,
@@ -45,15 +45,15 @@ impl ShareGroup {
         }
     }
 
-    fn history(&mut self, place: Place) -> &mut History {
-        self.histories.entry(place).or_default()
+    fn history(&mut self, partition_ref: PartitionRef) -> &mut History {
+        self.histories.entry(partition_ref).or_default()
     }
 
     pub(super) fn see_final_read(&mut self, state: &FinalState) {
         let offsets = state
             .records
             .iter()
-            .map(|(place, records)| (*place, records.keys().copied().collect()));
+            .map(|(partition_ref, records)| (*partition_ref, records.keys().copied().collect()));
         self.committed = offsets.collect();
     }
 
@@ -66,20 +66,23 @@ impl ShareGroup {
     ) {
         let (now, limit) = (context.moment.at, self.plan.delivery_limit);
         match observation.clone() {
-            ShareObservation::Fetching(places, sent) => places
+            ShareObservation::Fetching(partition_table, sent) => partition_table
                 .iter()
-                .for_each(|place| self.history(*place).start_fetch(sent)),
-            ShareObservation::Fetched(places, sent) => places
+                .for_each(|partition_ref| self.history(*partition_ref).start_fetch(sent)),
+            ShareObservation::Fetched(partition_table, sent) => partition_table
                 .iter()
-                .for_each(|place| self.history(*place).end_fetch(sent)),
+                .for_each(|partition_ref| self.history(*partition_ref).end_fetch(sent)),
             ShareObservation::Delivered {
-                place,
+                partition_ref,
                 offsets,
                 count,
                 sent,
             } => {
-                let leader_epoch =
-                    cause.and_then(|cause| context.model.leadership(cause.node, place, cause.left));
+                let leader_epoch = cause.and_then(|cause| {
+                    context
+                        .model
+                        .leadership(cause.node, partition_ref, cause.left)
+                });
                 let delivery = Delivery {
                     client,
                     leader_epoch,
@@ -87,33 +90,41 @@ impl ShareGroup {
                     sent,
                     received: now,
                 };
-                let result = self.history(place).deliver(offsets, delivery, limit);
-                self.report(context, place, result);
+                let result = self
+                    .history(partition_ref)
+                    .deliver(offsets, delivery, limit);
+                self.report(context, partition_ref, result);
             }
             ShareObservation::Acknowledging(acknowledgements) => {
-                for (place, offsets, kind) in acknowledgements {
-                    self.history(place).send(offsets, kind);
+                for (partition_ref, offsets, kind) in acknowledgements {
+                    self.history(partition_ref).send(offsets, kind);
                 }
             }
             ShareObservation::Acknowledged {
-                acknowledgement: (place, offsets, kind),
+                acknowledgement: (partition_ref, offsets, kind),
                 code,
                 sent,
             } => {
-                let result =
-                    self.history(place)
-                        .respond(client, (offsets, kind), code, &(sent..now));
-                self.report(context, place, result);
+                let result = self.history(partition_ref).respond(
+                    client,
+                    (offsets, kind),
+                    code,
+                    &(sent..now),
+                );
+                self.report(context, partition_ref, result);
             }
             ShareObservation::Wrong { guarantee, seen } => {
                 context.verdict("ShareDelivery").fail(guarantee, seen)
             }
-            ShareObservation::StartOffset(place, start) => {
+            ShareObservation::StartOffset(partition_ref, start) => {
                 let topic = self
-                    .dead_letter_place()
+                    .dead_letter_partition()
                     .expect("only such a group is watched");
-                self.dead_letters
-                    .see_start(place, start, context.model.committed_end(topic));
+                self.dead_letters.see_start(
+                    partition_ref,
+                    start,
+                    context.model.committed_end(topic),
+                );
             }
             ShareObservation::DeadLetters(letters) => self.dead_letters.see_topic(letters),
             ShareObservation::Waiting(why) => self.waiting = why,
@@ -127,17 +138,21 @@ impl ShareGroup {
 
     /// Whether a fault outlasts the run, or has destroyed records that the group cannot do without.
     fn is_stuck(&self, model: &ReferenceModel) -> bool {
-        let coordinators = [self.plan.state.place, self.plan.offsets.place];
-        let data = self.plan.data.iter().map(|target| target.place);
+        let coordinators = [
+            self.plan.state.partition_ref,
+            self.plan.offsets.partition_ref,
+        ];
+        let data = self.plan.data.iter().map(|target| target.partition_ref);
         // An open transaction holds the group back too.
         let mut needed = data
             .chain(coordinators)
             .chain(self.plan.transactions)
-            .chain(self.dead_letter_place());
-        needed.any(|place| !is_available(model, place) || model.is_corrupt_everywhere(place))
-            || coordinators
-                .iter()
-                .any(|place| may_have_lost_data(model, *place, SimTime::START))
+            .chain(self.dead_letter_partition());
+        needed.any(|partition_ref| {
+            !is_available(model, partition_ref) || model.is_corrupt_everywhere(partition_ref)
+        }) || coordinators
+            .iter()
+            .any(|partition_ref| may_have_lost_data(model, *partition_ref, SimTime::START))
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
@@ -154,23 +169,29 @@ impl ShareGroup {
             };
         }
         let empty = History::default();
-        for place in self.plan.data.iter().map(|target| target.place) {
-            let history = self.histories.get(&place).unwrap_or(&empty);
-            self.judge_dead_letters(context, place, history);
-            let result = match (self.committed.get(&place), model.drained_bounds(place)) {
+        for partition_ref in self.plan.data.iter().map(|target| target.partition_ref) {
+            let history = self.histories.get(&partition_ref).unwrap_or(&empty);
+            self.judge_dead_letters(context, partition_ref, history);
+            let result = match (
+                self.committed.get(&partition_ref),
+                model.drained_bounds(partition_ref),
+            ) {
                 (Some(committed), _) => history
                     .check_complete(committed.iter().copied(), limit)
                     .and_then(|()| history.check_committed(|offset| committed.contains(&offset))),
                 (None, Some((start, end))) => {
                     let history = history.without_lost(|offset| {
-                        Some(Epoch(model.drained(place).get(&offset)?.leader_epoch))
+                        Some(Epoch(
+                            model.drained(partition_ref).get(&offset)?.leader_epoch,
+                        ))
                     });
-                    let result = history.check_complete(start.max(model.start(place))..end, limit);
+                    let result =
+                        history.check_complete(start.max(model.start(partition_ref))..end, limit);
                     // The records that are in the log must be delivered, even at the offsets of lost ones.
-                    if model.is_strict() && !model.is_lossy(self.plan.state.place) {
-                        context
-                            .verdict("ShareDelivery")
-                            .check(result.map_err(|it| it.within(model.places().partition(place))));
+                    if model.is_strict() && !model.is_lossy(self.plan.state.partition_ref) {
+                        context.verdict("ShareDelivery").check(result.map_err(|it| {
+                            it.within(model.partition_table().partition(partition_ref))
+                        }));
                         continue;
                     }
                     result
@@ -179,25 +200,33 @@ impl ShareGroup {
             };
             self.report(
                 context,
-                place,
+                partition_ref,
                 result.map_err(|violation| (violation, SimTime::START)),
             );
         }
     }
 
-    fn dead_letter_place(&self) -> Option<Place> {
-        self.plan.dead_letters.as_ref().map(|target| target.place)
+    fn dead_letter_partition(&self) -> Option<PartitionRef> {
+        self.plan
+            .dead_letters
+            .as_ref()
+            .map(|target| target.partition_ref)
     }
 
-    fn judge_dead_letters(&self, context: &mut Context<'_>, place: Place, history: &History) {
+    fn judge_dead_letters(
+        &self,
+        context: &mut Context<'_>,
+        partition_ref: PartitionRef,
+        history: &History,
+    ) {
         if self.plan.dead_letters.is_some() {
             let mut records = context
                 .model
-                .drained(place)
-                .range(context.model.start(place)..);
+                .drained(partition_ref)
+                .range(context.model.start(partition_ref)..);
             let result = records.try_for_each(|(offset, record)| {
                 self.dead_letters.check(
-                    (place, *offset),
+                    (partition_ref, *offset),
                     record.value,
                     history,
                     self.plan.delivery_limit,
@@ -205,13 +234,13 @@ impl ShareGroup {
             });
             self.report(
                 context,
-                place,
+                partition_ref,
                 result.map_err(|violation| (violation, SimTime::START)),
             );
         }
     }
 
-    fn report(&self, context: &mut Context<'_>, place: Place, result: StateCheck) {
+    fn report(&self, context: &mut Context<'_>, partition_ref: PartitionRef, result: StateCheck) {
         let Err((
             Violation {
                 checker,
@@ -226,15 +255,18 @@ impl ShareGroup {
         };
         let model = context.model;
         let mut verdict = context.verdict(checker);
-        if may_have_lost_data(model, place, SimTime::START) {
+        if may_have_lost_data(model, partition_ref, SimTime::START) {
             verdict.allow("share partition whose offsets may be reused after an allowed loss");
-        } else if may_have_lost_data(model, self.plan.state.place, since) {
+        } else if may_have_lost_data(model, self.plan.state.partition_ref, since) {
             verdict.allow("share state rolled back by an allowed loss");
         } else {
             verdict.fail_at(
                 offset,
                 guarantee,
-                format!("{}: {seen}", model.places().partition(place)),
+                format!(
+                    "{}: {seen}",
+                    model.partition_table().partition(partition_ref)
+                ),
             );
         }
     }

@@ -148,7 +148,7 @@ fn aborted_record_is_never_delivered() {
 
 #[test]
 fn dead_letter_must_be_committed_before_the_start_offset_passes_its_record() {
-    let source = (crate::history::Place(0), 7);
+    let source = (crate::history::PartitionRef(0), 7);
     let passes = |committed_end, deliveries: Option<i16>| {
         let mut checker = super::DeadLetters::default();
         checker.see_start(source.0, 7, 0);

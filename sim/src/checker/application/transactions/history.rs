@@ -8,7 +8,7 @@ use std::{
 use crate::{
     batch::ValueId,
     checker::application::Violation,
-    history::Place,
+    history::PartitionRef,
     transaction::{FinalState, Read, TransactionId, TransactionObservation},
 };
 
@@ -17,7 +17,7 @@ use crate::{
 struct Commit {
     index: usize,
     input: Range<i64>,
-    writes: Vec<(Place, ValueId)>,
+    writes: Vec<(PartitionRef, ValueId)>,
     is_acknowledged: bool,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct History {
     commits: BTreeMap<TransactionId, Commit>,
     reads: Vec<Read>,
     /// Last stable offsets with their high watermarks.
-    bounds: BTreeSet<(Place, i64, i64)>,
+    bounds: BTreeSet<(PartitionRef, i64, i64)>,
     /// Loops and the offsets that they got from a deposed coordinator, which serves reads in Kafka too.
     pub(super) stale_offsets: BTreeSet<(usize, i64)>,
     /// Transactions that began at 0 after their loop's offset may have expired.
@@ -68,15 +68,16 @@ impl History {
                 }
             },
             TransactionObservation::Read(read) => {
-                self.check_visible(read.place, &read.records)?;
+                self.check_visible(read.partition_ref, &read.records)?;
                 self.reads.push(read);
             }
             TransactionObservation::Bounds {
-                place,
+                partition_ref,
                 last_stable,
                 high_watermark,
             } => {
-                self.bounds.insert((place, last_stable, high_watermark));
+                self.bounds
+                    .insert((partition_ref, last_stable, high_watermark));
             }
             TransactionObservation::Wrong { guarantee, seen } => {
                 return Err(Violation {
@@ -89,8 +90,8 @@ impl History {
             TransactionObservation::Waiting(why) => self.waiting = why,
             TransactionObservation::Final(state) => {
                 self.is_final = true;
-                for (place, records) in &state.records {
-                    self.check_visible(*place, records)?;
+                for (partition_ref, records) in &state.records {
+                    self.check_visible(*partition_ref, records)?;
                 }
                 let committed = self.check_atomic(&state)?;
                 self.check_reads(&state)?;
@@ -103,17 +104,20 @@ impl History {
 
     fn check_visible(
         &self,
-        place: Place,
+        partition_ref: PartitionRef,
         records: &BTreeMap<i64, ValueId>,
     ) -> Result<(), Violation> {
         for (offset, value) in records {
             let commit = self.commits.get(&TransactionId::of(*value));
-            if !commit.is_some_and(|commit| commit.writes.contains(&(place, *value))) {
+            if !commit.is_some_and(|commit| commit.writes.contains(&(partition_ref, *value))) {
                 return Err(Violation {
                     checker: "G1a",
                     offset: Some(*offset),
                     guarantee: "read_committed returns no record of an aborted or open transaction",
-                    seen: format!("place {} returned {value} at offset {offset}", place.0),
+                    seen: format!(
+                        "partition_ref {} returned {value} at offset {offset}",
+                        partition_ref.0
+                    ),
                 });
             }
         }
@@ -149,20 +153,21 @@ impl History {
 
     fn check_reads(&self, state: &FinalState) -> Result<(), Violation> {
         for Read {
-            place,
+            partition_ref,
             range,
             records,
         } in &self.reads
         {
-            let expected = state.records[place].range(range.start..range.end.max(range.start));
+            let expected =
+                state.records[partition_ref].range(range.start..range.end.max(range.start));
             if !expected.clone().eq(records) {
                 return Err(Violation {
                     checker: "ReadCommitted",
                     offset: None,
                     guarantee: "every read_committed read of a range returns the same records",
                     seen: format!(
-                        "place {} had {records:?} in {range:?}, and finally {expected:?}",
-                        place.0
+                        "partition_ref {} had {records:?} in {range:?}, and finally {expected:?}",
+                        partition_ref.0
                     ),
                 });
             }
@@ -210,11 +215,11 @@ impl History {
     }
 
     fn check_bounds(&self, state: &FinalState) -> Result<(), Violation> {
-        for &(place, last_stable, high_watermark) in &self.bounds {
+        for &(partition_ref, last_stable, high_watermark) in &self.bounds {
             let open = state
                 .spans
                 .iter()
-                .filter(|(of, span)| *of == place && span.end >= high_watermark);
+                .filter(|(of, span)| *of == partition_ref && span.end >= high_watermark);
             let limit = open
                 .map(|(_, span)| span.start)
                 .fold(high_watermark, i64::min);
@@ -224,8 +229,8 @@ impl History {
                     offset: Some(limit),
                     guarantee: "the last stable offset passes a transaction only once its marker is below the high watermark",
                     seen: format!(
-                        "place {} reported {last_stable} with high watermark {high_watermark}; the limit was offset {limit}",
-                        place.0
+                        "partition_ref {} reported {last_stable} with high watermark {high_watermark}; the limit was offset {limit}",
+                        partition_ref.0
                     ),
                 });
             }

@@ -10,7 +10,7 @@ use self::history::History;
 use super::{Context, Violation, is_available, is_from_leader, may_have_lost_data};
 use crate::{
     checker::Cause,
-    history::Place,
+    history::PartitionRef,
     model::ReferenceModel,
     time::SimTime,
     transaction::{LoopPlan, TransactionId, TransactionObservation},
@@ -41,7 +41,11 @@ impl Transactions {
         cause: Option<&Cause<'_>>,
     ) {
         if let TransactionObservation::Resumed { index, offset } = *observation
-            && !is_from_leader(context.model, self.plans[index].offsets.place, cause)
+            && !is_from_leader(
+                context.model,
+                self.plans[index].offsets.partition_ref,
+                cause,
+            )
         {
             self.history.stale_offsets.insert((index, offset));
             context
@@ -52,13 +56,16 @@ impl Transactions {
         let mut observation = observation.clone();
         // A restarted replica reports its checkpointed high watermark, but may know that later markers were committed.
         if let TransactionObservation::Bounds {
-            place,
+            partition_ref,
             last_stable,
             high_watermark,
         } = &mut observation
             && last_stable <= high_watermark
         {
-            *high_watermark = context.model.committed_end(*place).max(*high_watermark);
+            *high_watermark = context
+                .model
+                .committed_end(*partition_ref)
+                .max(*high_watermark);
         }
         if let Err(violation) = self.history.observe(&observation) {
             self.report(context, violation);
@@ -123,29 +130,33 @@ impl Transactions {
         }
     }
 
-    fn places(&self) -> impl Iterator<Item = Place> {
+    fn partition_refs(&self) -> impl Iterator<Item = PartitionRef> {
         let targets = self
             .plans
             .iter()
             .flat_map(|plan| plan.data.iter().chain([&plan.state, &plan.offsets]));
-        targets.map(|target| target.place)
+        targets.map(|target| target.partition_ref)
     }
 
     fn are_available(&self, model: &ReferenceModel) -> bool {
-        self.places().all(|place| is_available(model, place))
+        self.partition_refs()
+            .all(|partition_ref| is_available(model, partition_ref))
     }
 
     fn report(&self, context: &mut Context<'_>, violation: Violation) {
-        let has_lost = |place| may_have_lost_data(context.model, place, SimTime::START);
+        let has_lost =
+            |partition_ref| may_have_lost_data(context.model, partition_ref, SimTime::START);
         let is_exempt = self.plans.iter().any(|plan| {
-            plan.data.iter().any(|target| has_lost(target.place))
+            plan.data
+                .iter()
+                .any(|target| has_lost(target.partition_ref))
                 || match violation.checker {
                     // A lost marker leaves a group's offsets pending, or hands them to the next transaction.
                     "TxnCompletes" | "ExactlyOnce" => {
-                        has_lost(plan.state.place) || has_lost(plan.offsets.place)
+                        has_lost(plan.state.partition_ref) || has_lost(plan.offsets.partition_ref)
                     }
                     "LsoSound" => false,
-                    _ => has_lost(plan.state.place),
+                    _ => has_lost(plan.state.partition_ref),
                 }
         });
         let mut verdict = context.verdict(violation.checker);

@@ -5,11 +5,11 @@ use std::ops::Range;
 use super::history::History;
 use crate::{
     batch::ValueId,
-    history::Place,
+    history::PartitionRef,
     transaction::{FinalState, Read, TransactionId, TransactionObservation as Seen},
 };
 
-const PLACE: Place = Place(0);
+const PARTITION_REF: PartitionRef = PartitionRef(0);
 
 fn committing(id: u64, input: Range<i64>) -> Seen {
     Seen::Committing {
@@ -17,15 +17,22 @@ fn committing(id: u64, input: Range<i64>) -> Seen {
         index: 0,
         input,
         offset_sent: crate::time::SimTime::START,
-        writes: vec![(PLACE, ValueId(id)), (PLACE, ValueId(id + 1))],
+        writes: vec![
+            (PARTITION_REF, ValueId(id)),
+            (PARTITION_REF, ValueId(id + 1)),
+        ],
     }
 }
 
 /// Returns the checker that fails if transaction 10 processes `0..5`, `then` follows, and the run ends with this log and offset.
 fn verdict(then: &[Seen], log: &[u64], offset: i64) -> Option<&'static str> {
     let last = Seen::Final(FinalState {
-        records: [(PLACE, (0..).zip(log.iter().copied().map(ValueId)).collect())].into(),
-        spans: vec![(PLACE, 0..2)],
+        records: [(
+            PARTITION_REF,
+            (0..).zip(log.iter().copied().map(ValueId)).collect(),
+        )]
+        .into(),
+        spans: vec![(PARTITION_REF, 0..2)],
         offsets: vec![offset],
     });
     let mut history = History::default();
@@ -71,7 +78,7 @@ fn input_is_neither_repeated_nor_skipped() {
 fn reads_agree_with_the_final_log() {
     let read = |value| {
         Seen::Read(Read {
-            place: PLACE,
+            partition_ref: PARTITION_REF,
             range: 0..1,
             records: [(0, ValueId(value))].into(),
         })
@@ -84,7 +91,7 @@ fn reads_agree_with_the_final_log() {
     );
     let bounds = |high_watermark| {
         [Seen::Bounds {
-            place: PLACE,
+            partition_ref: PARTITION_REF,
             last_stable: 2,
             high_watermark,
         }]

@@ -167,13 +167,13 @@ pub(super) const ROWS: &[Row<Claims>] = &[
 ];
 
 fn vote(request: &m::VoteRequestData, response: &m::VoteResponseData, claims: &mut Claims) {
-    let asked = request.topics.iter().flat_map(|it| &it.partitions);
+    let requested = request.topics.iter().flat_map(|it| &it.partitions);
     let results = response.topics.iter().flat_map(|it| &it.partitions);
-    for (asked, result) in asked.zip(results) {
-        if result.vote_granted && !asked.pre_vote {
+    for (requested, result) in requested.zip(results) {
+        if result.vote_granted && !requested.pre_vote {
             claims.found.push(Claim::Vote {
-                epoch: asked.replica_epoch,
-                candidate: asked.replica_id,
+                epoch: requested.replica_epoch,
+                candidate: requested.replica_id,
             });
         }
     }

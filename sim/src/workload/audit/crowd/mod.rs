@@ -206,7 +206,7 @@ impl Crowd {
     }
 
     /// A client that reads its responses gets each of them.
-    fn answered<T>(&self, response: Step<T>) -> Step<T> {
+    fn responded<T>(&self, response: Step<T>) -> Step<T> {
         self.expect(
             !matches!(response, Err(Stop::Interrupted(_))),
             "a client that makes progress is neither cut off nor left without a response",

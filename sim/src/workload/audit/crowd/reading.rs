@@ -81,7 +81,7 @@ pub(super) async fn seek_by_time(crowd: &Crowd) -> Step {
     let response = connection.receive_within::<m::ListOffsetsRequestData>(7, TURN_MS);
 
     // The scenario's short timeout may end a lookup that waits for the cache.
-    let topic = only(crowd.answered(response.await)?.topics)?;
+    let topic = only(crowd.responded(response.await)?.topics)?;
     let mut found = topic.partitions.iter().filter(|it| it.error_code == 0);
     let wrong = found.find(|it| it.offset != 0);
     crowd.expect(
@@ -206,7 +206,7 @@ impl<'a> Reader<'a> {
         }
         connection.send(FETCH_VERSION, &request);
         let response = connection.receive_within::<m::FetchRequestData>(FETCH_VERSION, TURN_MS);
-        let response = crowd.answered(response.await)?;
+        let response = crowd.responded(response.await)?;
         succeeded(response.error_code)?;
         self.fetch_session = self.fetch_session.and(Some(response.session_id));
 
@@ -262,7 +262,7 @@ impl<'a> Reader<'a> {
         connection.send(SHARE_FETCH_VERSION, &request);
         let response =
             connection.receive_within::<m::ShareFetchRequestData>(SHARE_FETCH_VERSION, TURN_MS);
-        let response = self.crowd.answered(response.await)?;
+        let response = self.crowd.responded(response.await)?;
         succeeded(response.error_code)?;
 
         let mut bytes = 0;

@@ -107,7 +107,7 @@ async fn write(
         for offset in window {
             let response =
                 connection.receive_within::<m::ProduceRequestData>(PRODUCE_VERSION, TURN_MS);
-            let topic = only(crowd.answered(response.await)?.responses)?;
+            let topic = only(crowd.responded(response.await)?.responses)?;
             let result = only(topic.partition_responses)?;
             succeeded(result.error_code)?;
             require(result.base_offset == *offset, "a fault has lost a record")?;

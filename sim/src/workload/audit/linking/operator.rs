@@ -238,7 +238,7 @@ async fn send(client: &mut LinkClient, action: LinkAction, wait_ms: Option<u64>)
 
 /// Merges the reports of the brokers that respond.
 async fn status(client: &LinkClient) -> Step<Option<LinkStatus>> {
-    let (mut reports, asked) = (Vec::new(), client.io.now());
+    let (mut reports, requested) = (Vec::new(), client.io.now());
     for node in 0..client.plan.nodes {
         if let Ok(broker) = client.io.connect(node).await
             && let Ok(response) = broker.call(0, &LinkQuery::default().to_request()).await
@@ -257,7 +257,7 @@ async fn status(client: &LinkClient) -> Step<Option<LinkStatus>> {
         if link.phase.is_stopped() {
             client.observe(LinkObservation::Stopped(link.phase));
         } else if let Some(age_ms) = age_ms.filter(|_| link.is_green()) {
-            client.observe(LinkObservation::Green { asked, age_ms });
+            client.observe(LinkObservation::Green { requested, age_ms });
             client.count("link-green");
         }
     }

@@ -92,15 +92,15 @@ fn live_group(auditor: &Auditor, setting: &Setting) -> Option<&'static str> {
 }
 
 pub(super) async fn retention_time(auditor: &mut Auditor) -> Step {
-    change_promise(auditor, &RETENTION_TIME).await
+    change_guarantee(auditor, &RETENTION_TIME).await
 }
 
 pub(super) async fn flush_policy(auditor: &mut Auditor) -> Step {
-    change_promise(auditor, &FLUSH_POLICY).await
+    change_guarantee(auditor, &FLUSH_POLICY).await
 }
 
 /// Changes a setting of the clients' topic and its defaults, so that the topic has its own value at times and inherits one at others.
-async fn change_promise(auditor: &mut Auditor, setting: &'static Setting) -> Step {
+async fn change_guarantee(auditor: &mut Auditor, setting: &'static Setting) -> Step {
     let broker = auditor.any_broker().await?;
     let topic = auditor.plan.target.topic.clone();
     let mut intent = Intent::new(setting, &broker, &topic);
@@ -108,7 +108,7 @@ async fn change_promise(auditor: &mut Auditor, setting: &'static Setting) -> Ste
     intent.apply_slowly(auditor, steps).await
 }
 
-/// As [`change_promise`], for a setting whose default is the same on all brokers, and cannot be deleted.
+/// As [`change_guarantee`], for a setting whose default is the same on all brokers, and cannot be deleted.
 pub(super) async fn min_isr(auditor: &mut Auditor) -> Step {
     let (broker, topic) = (
         auditor.any_broker().await?,

@@ -32,7 +32,7 @@ pub(crate) fn watcher(plan: SharePlan, stream: Stream) -> Box<dyn Application> {
                 if let Some((0, start, _)) = position {
                     brokers
                         .io
-                        .observe_share(ShareObservation::StartOffset(target.place, start));
+                        .observe_share(ShareObservation::StartOffset(target.partition_ref, start));
                 }
             }
         }
@@ -112,7 +112,7 @@ fn parse(plan: &SharePlan, record: &Record<'_>, value: Option<ValueId>) -> Optio
         .find(|it| (it.topic.as_str(), it.partition) == source)?;
     (header("group")? == GROUP).then_some(DeadLetter {
         position: record.offset,
-        source: (target.place, header("offset")?.parse().ok()?),
+        source: (target.partition_ref, header("offset")?.parse().ok()?),
         value,
         deliveries: header("delivery.count")?.parse().ok()?,
     })

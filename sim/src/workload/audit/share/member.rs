@@ -69,7 +69,7 @@ impl Member {
                 && (takes_all || self.assigned.contains(&(topic_id, target.partition)))
             {
                 let partition = Partition {
-                    place: target.place,
+                    partition_ref: target.partition_ref,
                     topic_id,
                     index: target.partition,
                 };
@@ -84,7 +84,7 @@ impl Member {
                 Err(stop) => {
                     partitions
                         .iter()
-                        .for_each(|partition| self.brokers.forget(partition.place));
+                        .for_each(|partition| self.brokers.forget(partition.partition_ref));
                     result = result.and(Err(stop));
                 }
             }
@@ -188,7 +188,9 @@ impl Member {
                 .await;
         } else if self.one_in(40) {
             self.brokers.count("share-renew");
-            let renew = |(place, offsets): &Held| (*place, offsets.clone(), AcknowledgeType::Renew);
+            let renew = |(partition_ref, offsets): &Held| {
+                (*partition_ref, offsets.clone(), AcknowledgeType::Renew)
+            };
             io.sleep(lock_ms / 2).await;
             session
                 .acknowledge(&held.iter().map(renew).collect::<Vec<_>>())
@@ -205,7 +207,7 @@ impl Member {
         use AcknowledgeType::{Accept, Reject, Release};
         let mut decided: Vec<Acknowledgement> = Vec::new();
         let is_mixed = self.one_in(5);
-        for (place, offsets) in held {
+        for (partition_ref, offsets) in held {
             for offset in offsets.clone() {
                 let kind = match is_mixed.then(|| self.brokers.stream.below(60)) {
                     _ if self.is_unreliable && offset % POISON == 0 => Release,
@@ -215,10 +217,12 @@ impl Member {
                     _ => Accept,
                 };
                 match decided.last_mut() {
-                    Some(last) if (last.0, last.1.end, last.2) == (*place, offset, kind) => {
+                    Some(last)
+                        if (last.0, last.1.end, last.2) == (*partition_ref, offset, kind) =>
+                    {
                         last.1.end += 1
                     }
-                    _ => decided.push((*place, offset..offset + 1, kind)),
+                    _ => decided.push((*partition_ref, offset..offset + 1, kind)),
                 }
             }
         }

@@ -12,7 +12,7 @@ use seedlog_core::protocol::{
 
 use crate::{
     batch,
-    history::Place,
+    history::PartitionRef,
     share::{AcknowledgeType, Acknowledgement, GROUP, ShareObservation},
     time::SimTime,
     workload::audit::{
@@ -25,11 +25,11 @@ use crate::{
 const CLOSING_EPOCH: i32 = -1;
 
 /// Records that a member has acquired.
-pub(super) type Held = (Place, Range<i64>);
+pub(super) type Held = (PartitionRef, Range<i64>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Partition {
-    pub(super) place: Place,
+    pub(super) partition_ref: PartitionRef,
     pub(super) topic_id: KafkaUuid,
     pub(super) index: i32,
 }
@@ -52,7 +52,7 @@ macro_rules! topics {
                 let entry = |partition: &Partition| {
                     let own = $acknowledgements
                         .iter()
-                        .filter(|(place, ..)| *place == partition.place);
+                        .filter(|(partition_ref, ..)| *partition_ref == partition.partition_ref);
                     let batches = own.map(|(_, offsets, kind)| {
                         message!($module::AcknowledgementBatch {
                             first_offset: offsets.start,
@@ -98,28 +98,30 @@ impl Session {
         (self.epoch - 1, self.connection.io.now())
     }
 
-    fn place(&self, topic_id: KafkaUuid, index: i32) -> Step<Place> {
+    fn partition_ref(&self, topic_id: KafkaUuid, index: i32) -> Step<PartitionRef> {
         let mut partitions = self.partitions.iter();
         let found =
             partitions.find(|partition| (partition.topic_id, partition.index) == (topic_id, index));
-        found.map(|partition| partition.place).ok_or_else(|| {
-            Stop::Wrong(
-                "a response names only partitions of the session",
-                format!("{topic_id:?} {index}"),
-            )
-        })
+        found
+            .map(|partition| partition.partition_ref)
+            .ok_or_else(|| {
+                Stop::Wrong(
+                    "a response names only partitions of the session",
+                    format!("{topic_id:?} {index}"),
+                )
+            })
     }
 
     fn observe_result(
         &self,
         acknowledgements: &[Acknowledgement],
-        place: Place,
+        partition_ref: PartitionRef,
         code: i16,
         sent: SimTime,
     ) {
         for acknowledgement in acknowledgements
             .iter()
-            .filter(|(own, ..)| *own == place)
+            .filter(|(own, ..)| *own == partition_ref)
             .cloned()
         {
             self.observe(ShareObservation::Acknowledged {
@@ -162,20 +164,28 @@ impl Session {
             topics: topics!(fetch::{FetchTopic, FetchPartition}, partitions, acknowledgements),
             forgotten_topics_data: forgotten.collect()
         });
-        let places: Vec<Place> = partitions.iter().map(|partition| partition.place).collect();
-        self.observe(ShareObservation::Fetching(places.clone(), sent));
+        let partition_refs: Vec<PartitionRef> = partitions
+            .iter()
+            .map(|partition| partition.partition_ref)
+            .collect();
+        self.observe(ShareObservation::Fetching(partition_refs.clone(), sent));
         let response = self.connection.call(version, &request).await?;
-        self.observe(ShareObservation::Fetched(places, sent));
+        self.observe(ShareObservation::Fetched(partition_refs, sent));
         succeeded(response.error_code)?;
         let mut held = Vec::new();
         for topic in &response.responses {
             for found in &topic.partitions {
-                let place = self.place(topic.topic_id, found.partition_index)?;
-                self.observe_result(acknowledgements, place, found.acknowledge_error_code, sent);
+                let partition_ref = self.partition_ref(topic.topic_id, found.partition_index)?;
+                self.observe_result(
+                    acknowledgements,
+                    partition_ref,
+                    found.acknowledge_error_code,
+                    sent,
+                );
                 if found.error_code != 0 {
-                    brokers.forget(place);
+                    brokers.forget(partition_ref);
                 }
-                held.extend(self.take_records(brokers, place, found, sent)?);
+                held.extend(self.take_records(brokers, partition_ref, found, sent)?);
             }
         }
         let count: i64 = held
@@ -194,7 +204,7 @@ impl Session {
     fn take_records(
         &self,
         brokers: &Brokers,
-        place: Place,
+        partition_ref: PartitionRef,
         found: &PartitionData,
         sent: SimTime,
     ) -> Step<Vec<Held>> {
@@ -214,16 +224,16 @@ impl Session {
             check(
                 has_records,
                 "a response has the records that it acquires",
-                (place, &offsets),
+                (partition_ref, &offsets),
             )?;
             brokers.count(if count > 1 {
                 "share-redelivery"
             } else {
                 "share-delivery"
             });
-            held.push((place, offsets.clone()));
+            held.push((partition_ref, offsets.clone()));
             self.observe(ShareObservation::Delivered {
-                place,
+                partition_ref,
                 offsets,
                 count,
                 sent,
@@ -247,8 +257,8 @@ impl Session {
         succeeded(response.error_code)?;
         for topic in &response.responses {
             for found in &topic.partitions {
-                let place = self.place(topic.topic_id, found.partition_index)?;
-                self.observe_result(acknowledgements, place, found.error_code, sent);
+                let partition_ref = self.partition_ref(topic.topic_id, found.partition_index)?;
+                self.observe_result(acknowledgements, partition_ref, found.error_code, sent);
             }
         }
         Ok(())

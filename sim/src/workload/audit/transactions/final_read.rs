@@ -97,14 +97,16 @@ async fn read_partition(brokers: &mut Brokers, target: &Target, state: &mut Fina
         offset = fetched.read.range.end;
         state
             .records
-            .entry(target.place)
+            .entry(target.partition_ref)
             .or_default()
             .extend(fetched.read.records);
         for batch in &fetched.batches {
             if batch.coordinator_epoch.is_none() {
                 open.entry(batch.producer_id).or_insert(batch.offset);
             } else if let Some(first) = open.remove(&batch.producer_id) {
-                state.spans.push((target.place, first..batch.offset));
+                state
+                    .spans
+                    .push((target.partition_ref, first..batch.offset));
             }
         }
         // As in Kafka, a response is also empty while its records are being downloaded.

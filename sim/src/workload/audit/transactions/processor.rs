@@ -9,7 +9,7 @@ use super::{brokers::Brokers, requests::Identity};
 use crate::{
     application::Application,
     batch::ValueId,
-    history::Place,
+    history::PartitionRef,
     random::Stream,
     transaction::{LoopPlan, TIMEOUT_MS, TransactionId, TransactionObservation, TransactionStep},
     workload::{
@@ -85,12 +85,12 @@ struct Session<'a> {
     identity: Identity<'a>,
     /// The committed position in the input.
     offset: i64,
-    sequences: BTreeMap<Place, i32>,
+    sequences: BTreeMap<PartitionRef, i32>,
     /// The last EndTxn, under v2.
     previous: Option<(Identity<'a>, bool)>,
     /// That of this producer's last marker in the input.
     coordinator_epoch: Option<i32>,
-    output_ends: BTreeMap<Place, i64>,
+    output_ends: BTreeMap<PartitionRef, i64>,
 }
 
 impl Session<'_> {
@@ -112,7 +112,7 @@ impl Session<'_> {
         if is_committed {
             let writes = writes
                 .iter()
-                .map(|(target, value)| (target.place, *value))
+                .map(|(target, value)| (target.partition_ref, *value))
                 .collect();
             self.brokers.observe(TransactionObservation::Committing {
                 id,
@@ -164,17 +164,17 @@ impl Session<'_> {
     async fn write(&mut self, writes: &[(&Target, ValueId)], offset: i64) -> Step {
         let mut added = BTreeSet::new();
         if !self.identity.is_v2() && self.brokers.stream.one_in(2) {
-            added.extend(writes.iter().map(|(target, _)| target.place));
+            added.extend(writes.iter().map(|(target, _)| target.partition_ref));
             let targets: Vec<_> = self
                 .plan
                 .data
                 .iter()
-                .filter(|it| added.contains(&it.place))
+                .filter(|it| added.contains(&it.partition_ref))
                 .collect();
             self.identity.add_partitions(self.brokers, &targets).await?;
         }
         for (target, value) in writes {
-            if !self.identity.is_v2() && added.insert(target.place) {
+            if !self.identity.is_v2() && added.insert(target.partition_ref) {
                 self.identity
                     .add_partitions(self.brokers, &[target])
                     .await?;
@@ -190,7 +190,7 @@ impl Session<'_> {
     }
 
     async fn produce(&mut self, target: &Target, value: ValueId) -> Step<i16> {
-        let sequence = self.sequences.entry(target.place).or_default();
+        let sequence = self.sequences.entry(target.partition_ref).or_default();
         let code = self
             .identity
             .produce(self.brokers, target, value, *sequence)
@@ -222,7 +222,7 @@ impl Session<'_> {
     /// Reads from any offset seen so far, which may lie inside an aborted transaction.
     async fn read_output(&mut self) -> Step {
         let target = self.brokers.stream.pick(&self.plan.data[1..]);
-        let end = self.output_ends.entry(target.place).or_default();
+        let end = self.output_ends.entry(target.partition_ref).or_default();
         let from = self
             .brokers
             .stream

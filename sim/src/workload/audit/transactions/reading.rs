@@ -71,12 +71,15 @@ impl Brokers {
 
     pub(super) async fn fetch(&mut self, target: &Target, from: i64) -> Step<Fetched> {
         let found = self.request_records(target, from).await?;
-        let (place, last_stable, high_watermark) =
-            (target.place, found.last_stable_offset, found.high_watermark);
+        let (partition_ref, last_stable, high_watermark) = (
+            target.partition_ref,
+            found.last_stable_offset,
+            found.high_watermark,
+        );
         let mut aborted = found.aborted_transactions.unwrap_or_default();
         let mut bytes = found.records.unwrap_or_default();
         let mut read = Read {
-            place,
+            partition_ref,
             range: from..from,
             records: [].into(),
         };
@@ -111,7 +114,7 @@ impl Brokers {
             });
         }
         self.observe(TransactionObservation::Bounds {
-            place,
+            partition_ref,
             last_stable,
             high_watermark,
         });

@@ -21,7 +21,8 @@ pub use self::{
     sightings::{Sighting, Sightings},
     status::{
         Cutover, Failure, FailureKind, LeaderStatus, LinkReport, LinkStatus, MirrorState,
-        MirrorStatus, OpenTransaction, Phase, Preview, Readings, Skipped, SyncStatus, TopicSize, TopicSizes,
+        MirrorStatus, OpenTransaction, Phase, Preview, Readings, Skipped, SyncStatus, TopicSize,
+        TopicSizes,
     },
 };
 use super::{Carrier, encoding::json_payload};
