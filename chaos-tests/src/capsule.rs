@@ -7,7 +7,7 @@ use seedlog_core::{
     planted::{Planted, PlantedSet},
 };
 use seedlog_sim::{
-    broker::today,
+    broker::real_brokers,
     plan::{Fault, Plan, PlanError},
     report::Report,
     run::Watch,
@@ -111,7 +111,9 @@ impl Capsule {
     /// Runs the capsule. If it differs from its seed's run, the replay command includes the whole capsule.
     #[must_use]
     pub fn run(&self, watch: &Watch) -> Report {
-        let report = self.scenario().run_watched(self.seed, &today(), watch);
+        let report = self
+            .scenario()
+            .run_watched(self.seed, &real_brokers(), watch);
         if self.lasting_ms.is_none() && self.plan == Self::of(self.family, self.seed, self.bug).plan
         {
             return drill::with_seed_commands(report, self.family, self.bug);

@@ -7,7 +7,7 @@ use std::{
 };
 
 use seedlog_core::planted::{Planted, PlantedSet};
-use seedlog_sim::{broker::today, report::Report};
+use seedlog_sim::{broker::real_brokers, report::Report};
 
 use crate::{focused::Profile, seeds, shell, swarm::Family, sweep};
 
@@ -353,7 +353,7 @@ pub fn run(family: Family, seed: u64, bug: Option<Planted>) -> Report {
 fn run_without(family: Family, seed: u64, bug: Option<Planted>, check: Option<&str>) -> Report {
     let planted = bug.map_or(PlantedSet::NONE, PlantedSet::only);
     let scenario = family.scenario(seed, planted).without_check(check);
-    let report = scenario.run_watched(seed, &today(), &seeds::watch());
+    let report = scenario.run_watched(seed, &real_brokers(), &seeds::watch());
     with_seed_commands(report, family, bug)
 }
 
@@ -433,7 +433,6 @@ pub fn survey(
 }
 
 /// Like [`survey`], with one of the checks WriteAhead, MemoryReplay and StaleRequest turned off.
-#[doc(hidden)]
 #[must_use]
 pub fn survey_without(
     drill: &'static Drill,

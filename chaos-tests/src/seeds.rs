@@ -1,6 +1,6 @@
 //! Selects a test's seeds, runs a scenario with each, and sums the reports' counters.
 
-use seedlog_sim::{broker::today, report::Report, run::Watch, scenario::Scenario};
+use seedlog_sim::{broker::real_brokers, report::Report, run::Watch, scenario::Scenario};
 
 /// Replays one seed, decimal or `0x…`.
 pub const SEED: &str = "SEEDLOG_SEED";
@@ -60,7 +60,7 @@ pub fn parse(text: &str) -> Option<u64> {
 ///
 /// Panics with the report of the first run that fails.
 pub fn check(default: u64, scenario: &Scenario) -> Vec<Report> {
-    let run = |seed| conclude(scenario.run_watched(seed, &today(), &watch()));
+    let run = |seed| conclude(scenario.run_watched(seed, &real_brokers(), &watch()));
     seeds(default).into_iter().map(run).collect()
 }
 

@@ -7,7 +7,7 @@ use std::{env, fs, path::Path, process::Command, sync::LazyLock};
 use seedlog_chaos_tests::{capsule::Capsule, drill, shrink::shrink, swarm::Family};
 use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{
-    broker::today,
+    broker::real_brokers,
     group::{Group, Protocol},
     history::Acks,
     plan::{Fault, Trigger},
@@ -222,7 +222,7 @@ fn fault_is_reported_after_it_has_left_the_trace() {
         .planted(PlantedSet::only(Planted::B76))
         .run_watched(
             0,
-            &today(),
+            &real_brokers(),
             &Watch {
                 trace_lines: 1,
                 ..Watch::default()
@@ -243,7 +243,7 @@ fn page_escapes_names() {
         .topic("orders", 1, FlushPolicy::Durable)
         .group(Group::new("</script>\u{1b}/*STYLE*/").members(1, Protocol::Eager))
         .lasting_ms(1_000)
-        .run_watched(0, &today(), &Watch::timeline());
+        .run_watched(0, &real_brokers(), &Watch::timeline());
     let page = report.html().unwrap();
     assert_eq!(page.matches("</script>").count(), 2);
     assert!(page.contains(r"group \u003c/script>\\u{1b}/*STYLE*/: rebalance"));

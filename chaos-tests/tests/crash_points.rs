@@ -6,7 +6,7 @@ use seedlog_core::{
     planted::{Planted, PlantedSet},
 };
 use seedlog_sim::{
-    broker::today,
+    broker::real_brokers,
     disk::Survival,
     history::Acks,
     plan::{Audit, Decisive, Fault, Glob, Moment, OpKind, Trigger, node_id},
@@ -51,7 +51,7 @@ fn power_loss_at_every_storage_operation_of_a_roll_is_survived() {
                 },
             );
         for seed in seeds(1) {
-            let report = scenario.run(seed ^ nth, &today());
+            let report = scenario.run(seed ^ nth, &real_brokers());
             report.assert_ok();
             assert_eq!(report.tally.faults["power-loss"].effective, 1, "{report}");
             assert!(report.tally.events["segment-rolled"] > 1, "{report}");
@@ -70,7 +70,7 @@ fn kill_at_every_storage_operation_of_a_roll_is_survived() {
         let scenario = scenario("kill_at_every_storage_operation_of_a_roll_is_survived")
             .fault(at(nth, moment), kill.clone());
         for seed in seeds(1) {
-            let report = scenario.run(seed ^ nth, &today());
+            let report = scenario.run(seed ^ nth, &real_brokers());
             report.assert_ok();
             assert_eq!(report.tally.faults["crash"].effective, 1, "{report}");
         }
@@ -107,7 +107,7 @@ fn death_at_every_storage_operation_of_a_first_start_is_survived() {
                 let scenario = scenario(name)
                     .fault(any(nth, moment), death.clone())
                     .fault(any(again, Moment::After), death.clone());
-                let report = scenario.run(seed ^ nth, &today());
+                let report = scenario.run(seed ^ nth, &real_brokers());
                 report.assert_ok();
                 let kind = death.kind();
                 assert!(report.tally.faults[kind].effective >= 1, "{report}");
@@ -144,7 +144,7 @@ fn crash_at_every_flushed_offset_file_operation_is_survived() {
             let name = "crash_at_every_flushed_offset_file_operation_is_survived";
             let scenario = scenario(name).fault(when, death.clone());
             for seed in seeds(1) {
-                let report = scenario.run(seed ^ nth, &today());
+                let report = scenario.run(seed ^ nth, &real_brokers());
                 report.assert_ok();
                 let kind = death.kind();
                 assert_eq!(report.tally.faults[kind].effective, 1, "{report}");
@@ -168,7 +168,7 @@ fn clean_stop_at_every_storage_operation_is_orderly() {
             .fault_at(100, stop(5))
             .fault(at(nth, Moment::Before), stop(1));
         for seed in seeds(1) {
-            let report = scenario.run(seed ^ nth, &today());
+            let report = scenario.run(seed ^ nth, &real_brokers());
             report.assert_ok();
             stops += effective(&[report], "clean-stop");
         }
@@ -226,7 +226,7 @@ fn power_loss_at_every_storage_operation_of_a_recovery_is_survived() {
         let scenario = scenario("power_loss_at_every_storage_operation_of_a_recovery_is_survived")
             .fault_at(700, loss(1))
             .fault(storage, loss(2));
-        let report = scenario.run(nth, &today());
+        let report = scenario.run(nth, &real_brokers());
         report.assert_ok();
     }
 }
@@ -375,7 +375,8 @@ fn compaction_model_detects_the_planted_bugs() {
     for bug in [Planted::B50, Planted::B51] {
         let scenario = compacting("compaction_model_detects_the_planted_bugs", 1)
             .planted(PlantedSet::only(bug));
-        let finding = (0..20).find_map(|seed| scenario.run(seed, &today()).findings.failed.pop());
+        let finding =
+            (0..20).find_map(|seed| scenario.run(seed, &real_brokers()).findings.failed.pop());
         assert_eq!(
             finding.map(|finding| finding.checker),
             Some("audit-coordinator-compaction"),

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, process::Command};
 use seedlog_chaos_tests::{seeds, swarm::Family, sweep};
 use seedlog_core::planted::PlantedSet;
 use seedlog_sim::{
-    broker::today,
+    broker::real_brokers,
     cluster::CONSEQUENCES,
     plan::{Fault, Trigger},
     report::Report,
@@ -36,7 +36,7 @@ fn run(family: Family, seed: u64, watch: &Watch) -> Report {
         .plan(plan)
         .lasting_ms(10_000)
         .at_least_acknowledged(0, 0);
-    scenario.run_watched(seed, &today(), watch)
+    scenario.run_watched(seed, &real_brokers(), watch)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

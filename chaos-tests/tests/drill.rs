@@ -10,7 +10,7 @@ use seedlog_chaos_tests::{
 };
 use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{
-    broker::today,
+    broker::real_brokers,
     history::Acks,
     nemesis::{with_applications, with_link, with_schemas, with_share_group},
     plan::{Fault, LostObjects, OperatorFault},
@@ -50,7 +50,7 @@ fn run(family: Family, clients: Clients, seed: u64, planted: PlantedSet) -> Repo
         Clients::Link => with_link(plain, seed),
         Clients::All => family.scenario(seed, planted),
     };
-    scenario.run(seed, &today())
+    scenario.run(seed, &real_brokers())
 }
 
 /// Whether a seed passes without a bug. Many bugs are found by the same seeds, which run once.
@@ -312,8 +312,10 @@ fn check_mistakes(name: &str, bug: Planted, mistakes: &[OperatorFault]) {
     } else {
         scenario.strict()
     };
-    scenario.run(0, &today()).assert_ok();
-    let report = scenario.planted(PlantedSet::only(bug)).run(0, &today());
+    scenario.run(0, &real_brokers()).assert_ok();
+    let report = scenario
+        .planted(PlantedSet::only(bug))
+        .run(0, &real_brokers());
     let drill = DRILLS
         .iter()
         .find(|it| it.bug == bug)

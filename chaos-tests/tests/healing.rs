@@ -3,7 +3,7 @@
 use seedlog_chaos_tests::seeds::{activity, check, effective, events, seeds};
 use seedlog_core::ids::NodeId;
 use seedlog_sim::{
-    broker::today,
+    broker::real_brokers,
     cluster::Cluster,
     disk::{Corruption, Survival},
     history::Acks,
@@ -37,7 +37,7 @@ fn aimed(at: Aim, fault: Fault) -> Fault {
 /// Returns a running cluster with one producer per partition.
 fn loaded(brokers: usize, seed: u64) -> Cluster {
     let scenario = scenario("loaded", brokers);
-    let mut cluster = scenario.cluster(seed, &today());
+    let mut cluster = scenario.cluster(seed, &real_brokers());
     for (number, target) in (1..).zip(scenario.targets()) {
         let profile = ProducerProfile {
             targets: vec![target],
@@ -60,7 +60,7 @@ fn loaded(brokers: usize, seed: u64) -> Cluster {
 
 /// Whether every partition commits more than the one record that may be in flight, and its retry.
 fn commits_within(cluster: &mut Cluster, millis: u64) -> bool {
-    let model = cluster.jury().model();
+    let model = cluster.checkers().model();
     let before: Vec<_> = model
         .partition_table()
         .all()
@@ -68,10 +68,10 @@ fn commits_within(cluster: &mut Cluster, millis: u64) -> bool {
         .collect();
     let done = cluster.run(cluster.now().plus_millis(millis), |cluster| {
         before.iter().all(|(partition_ref, end)| {
-            cluster.jury().model().committed_end(*partition_ref) > end + 2
+            cluster.checkers().model().committed_end(*partition_ref) > end + 2
         })
     });
-    let failed = &cluster.jury().findings().failed;
+    let failed = &cluster.checkers().findings().failed;
     assert!(failed.is_empty(), "{failed:?}");
     done
 }
@@ -488,7 +488,7 @@ fn offsets_and_epochs_near_their_limits_survive_a_forced_quorum() {
         ..Watch::timeline()
     };
     for seed in seeds(2) {
-        let report = scenario.run_watched(seed, &today(), &watch);
+        let report = scenario.run_watched(seed, &real_brokers(), &watch);
         report.assert_ok();
         assert_eq!(report.tally.faults["forced-quorum"].effective, 1);
         assert!(

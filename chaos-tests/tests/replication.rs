@@ -694,6 +694,6 @@ fn follower_drops_diverged_records_below_the_local_start() {
     let scenario = seedlog_chaos_tests::swarm::Family::Cluster
         .scenario(seed, seedlog_core::planted::PlantedSet::NONE);
     scenario
-        .run(seed, &seedlog_sim::broker::today())
+        .run(seed, &seedlog_sim::broker::real_brokers())
         .assert_ok();
 }

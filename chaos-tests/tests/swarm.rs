@@ -6,7 +6,7 @@ use seedlog_chaos_tests::{
     sweep::{BUSY, Busy, Sweep},
 };
 use seedlog_core::planted::PlantedSet;
-use seedlog_sim::{broker::today, plan::Fault, report::Report};
+use seedlog_sim::{broker::real_brokers, plan::Fault, report::Report};
 
 /// All checkers pass under any faults within the fault budget. Log corruption exceeds the budget, and must be reported, never
 /// silently truncated. The non-idle runs must cover every common kind of fault, which takes 20 seeds.
@@ -67,5 +67,5 @@ fn run_without_restore(seed: u64) -> Report {
         .retain(|fault| !matches!(fault.what, Fault::Restore { .. }));
     scenario
         .plan(plan)
-        .run_watched(seed, &today(), &seeds::watch())
+        .run_watched(seed, &real_brokers(), &seeds::watch())
 }

@@ -56,12 +56,10 @@ pub enum Effect {
     Storage(StorageOp),
     /// Write a journal record whose bytes are not in one buffer yet, so that another thread can copy them. A driver without
     /// such a thread calls [`Self::assemble`].
-    #[doc(hidden)]
     RecordWrite(RecordWrite),
     /// Send a request to the object store. [`Call::Store`](crate::broker::Call::Store) completes it.
     Store(StoreRequest),
     /// Respond to the schema registry's command with this id.
-    #[doc(hidden)]
     Schemas(u64, Box<Outcome>),
     /// An event for logs and checkers; the driver may drop it.
     Event(Event),

@@ -8,8 +8,9 @@
 //! `seedlog` drives these machines with tokio, and `seedlog-sim` drives them through simulated failures. [`storage`] and
 //! [`broker`] state what a driver must guarantee.
 //!
-//! **Read first** [`broker::Broker`], the outer machine with its [`broker::Call`]s and [`broker::Effect`]s. These docs
-//! show the modules that a driver or a client needs. The others are public for Seedlog's own crates, and hidden.
+//! **Read first** [`broker::Broker`], the outer machine with its [`broker::Call`]s and [`broker::Effect`]s.
+//!
+//! This crate is internal: it exports what Seedlog's other crates use, and any release may change it.
 //!
 //! The core of a driver:
 //!
@@ -34,53 +35,42 @@
 //! Machines are modules; each documents its responsibility, its states, and what its host must guarantee. They exchange owned
 //! messages, and [`broker`] routes between them.
 
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "an internal crate"
+)]
+
 mod acl;
-#[doc(hidden)]
 pub mod admission;
 mod boundary;
 pub mod broker;
-#[doc(hidden)]
 pub mod capacity;
 mod cluster;
-#[doc(hidden)]
 pub mod config;
-#[doc(hidden)]
 pub mod controller;
 mod coordinator;
 mod deadline;
 mod deletion;
 mod effect;
 pub mod event;
-#[doc(hidden)]
 pub mod forwarding;
-#[doc(hidden)]
 pub mod frontend;
-#[doc(hidden)]
 pub mod import;
 mod index_set;
-#[doc(hidden)]
 pub mod log;
-#[doc(hidden)]
 pub mod logdir;
 mod mirror;
-#[doc(hidden)]
 pub mod peer;
-#[doc(hidden)]
 pub mod raft;
-#[doc(hidden)]
 pub mod recording;
-#[doc(hidden)]
 pub mod recover;
-#[doc(hidden)]
 pub mod registry;
 pub mod remote;
-#[doc(hidden)]
 pub mod replay_check;
 mod replica_manager;
-#[doc(hidden)]
 pub mod replication;
 mod request;
-#[doc(hidden)]
 pub mod security;
 mod share;
 mod size;
@@ -91,12 +81,9 @@ mod test_model;
 mod test_requests;
 mod work;
 
-#[doc(hidden)]
 pub use acl::{AclDifference, AclFlaw, AclOrigin, KAFKA_SUBNETS, SUBNETS_LEVEL};
-#[doc(hidden)]
 pub use coordinator::{RecordField, decode_internal_record};
 use seedlog_wire::id_ranges;
-#[doc(hidden)]
 pub use seedlog_wire::planted;
 #[doc(inline)]
 pub use seedlog_wire::{batch, client, ids, protocol, time};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use seedlog_sim::{broker::today, nemesis, run::Watch};
+use seedlog_sim::{broker::real_brokers, nemesis, run::Watch};
 
 fn main() {
     let numbers: Vec<u64> = std::env::args()
@@ -23,13 +23,13 @@ fn one(seed: u64) {
         ..Watch::default()
     };
     let scenario = nemesis::swarm("swarm", "swarm", seed);
-    println!("{}", scenario.run_watched(seed, &today(), &watch));
+    println!("{}", scenario.run_watched(seed, &real_brokers(), &watch));
 }
 
 fn census(from: u64, count: u64) {
     let mut verdicts = BTreeMap::<&str, Vec<u64>>::new();
     for seed in from..from + count {
-        let report = nemesis::swarm("swarm", "swarm", seed).run(seed, &today());
+        let report = nemesis::swarm("swarm", "swarm", seed).run(seed, &real_brokers());
         let seen = report
             .findings
             .failed

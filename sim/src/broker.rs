@@ -19,22 +19,22 @@ use seedlog_core::{
 };
 
 use crate::{
-    node::{AssignmentProbe, FramePart, Node, PartitionProbe, Probe, QuorumProbe, Release},
+    node::{AssignmentProbe, FramePart, Node, NodeFactory, PartitionProbe, Probe, QuorumProbe},
     sockets::Sockets,
 };
 
 /// How long after the end of its stream a connection fails, because a response cannot be sent.
 const ENDED_MS: u64 = 500;
 
-/// The release built from this source tree.
+/// Starts the brokers that the node runs.
 #[must_use]
-pub fn today() -> Release {
-    Release::new("today", |seat, identity, now| {
+pub fn real_brokers() -> NodeFactory {
+    NodeFactory::new(|seat, identity, now| {
         let validator = identity.seed[0].is_multiple_of(2).then(Validator::default);
         let frames = Capacity::ConnectionFrames;
         let has_small_connections =
             frames.size_within(seat.config.planted, usize::MAX) < usize::MAX;
-        Box::new(Today {
+        Box::new(RealBroker {
             broker: Broker::new(seat.config.clone(), identity, now),
             sockets: Sockets::new(&seat.config),
             stalled: Vec::new(),
@@ -47,7 +47,7 @@ pub fn today() -> Release {
     })
 }
 
-struct Today {
+struct RealBroker {
     broker: Broker,
     sockets: Sockets,
     /// The connections that the last sweep has yet to close.
@@ -65,7 +65,7 @@ struct Today {
     now: Now,
 }
 
-impl Today {
+impl RealBroker {
     fn feed(&mut self, call: Call) {
         let call = self.as_a_node_reports(call);
         self.broker.call(self.now, call);
@@ -126,13 +126,13 @@ impl Today {
     }
 }
 
-impl fmt::Debug for Today {
+impl fmt::Debug for RealBroker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Today")
     }
 }
 
-impl Node for Today {
+impl Node for RealBroker {
     fn call(&mut self, now: Now, call: Call) {
         self.now = now;
         if matches!(call, Call::Timeout) {
@@ -201,7 +201,7 @@ impl Node for Today {
                 isr: partition.isr.clone(),
             });
             let offline = match partition.state {
-                PartitionState::Open if partition.is_cutting => continue,
+                PartitionState::Open if partition.is_truncating => continue,
                 PartitionState::Open => false,
                 PartitionState::Offline(_) => true,
                 PartitionState::Closed | PartitionState::Opening | PartitionState::Deleted => {
@@ -227,7 +227,7 @@ impl Node for Today {
                 follower_ends: partition.follower_ends,
                 epochs: partition.epochs,
                 offline,
-                durable: partition.rule == FlushPolicy::Durable,
+                durable: partition.flush_policy == FlushPolicy::Durable,
             });
         }
     }

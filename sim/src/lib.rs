@@ -3,29 +3,34 @@
 //! One event queue in virtual time drives brokers, clients and faults. A run is a pure function of a scenario and a seed; its
 //! [`report`] ends with the line that replays it, and its digest says whether two runs were the same.
 //!
-//! To test an application of your own, start at the module `kit`.
+//! To test an application of your own, use the module `kit`. The other modules are internal: they serve Seedlog's own tests, and any
+//! release may change them.
 //!
-//! **What it is not.** It does not mock the broker: the machines are those that the node runs, behind the trait [`node::Node`], of
-//! which several releases can take part in one run. Checkers read only client histories, the simulated disks and each broker's
-//! versioned probe. The package `seedlog` never links this crate.
+//! **What it is not.** It does not mock the broker: the machines are those that the node runs, behind the trait [`node::Node`].
+//! Checkers read only client histories, the simulated disks and each broker's probe. The package `seedlog` never links this crate.
 //!
 //! **Read first** [`scenario::Scenario`], which describes the cluster, its workload and its faults, and
 //! [`plan::Plan`], the faults as data. Then [`checker`] for what must hold, and [`disk`] for what a power loss may do.
-//! Modules that are public only for Seedlog's own crates are hidden from these docs.
 //!
 //! ```
-//! use seedlog_sim::{broker::today, disk::Survival, history::Acks, plan::Fault, scenario::{Producers, FlushPolicy, Scenario}};
+//! use seedlog_core::ids::NodeId;
+//! use seedlog_sim::{broker::real_brokers, disk::Survival, history::Acks, plan::Fault, scenario::{Producers, FlushPolicy, Scenario}};
 //!
 //! Scenario::new("durable", "power_loss_loses_nothing")
 //!     .topic("orders", 3, FlushPolicy::Durable)
 //!     .producers(Producers::new(2, Acks::All))
 //!     .readers(1)
 //!     .lasting_ms(2_000)
-//!     .fault_at(1_000, Fault::PowerLoss { node: 0, down_ms: 20, survival: Survival::Scattered })
-//!     .run(7, &today())
+//!     .fault_at(1_000, Fault::PowerLoss { node: NodeId(1), down_ms: 20, survival: Survival::Scattered })
+//!     .run(7, &real_brokers())
 //!     .assert_ok();
 //! ```
 
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "an internal crate"
+)]
 #![cfg_attr(
     not(all(feature = "madsim", madsim)),
     allow(dead_code, reason = "the hooks of the kit")
@@ -42,53 +47,37 @@ mod admin_operation;
 mod aim;
 mod application;
 mod audit;
-#[doc(hidden)]
 pub mod batch;
 pub mod broker;
-#[doc(hidden)]
 pub mod budget;
 mod capacities;
 pub mod checker;
-#[doc(hidden)]
 pub mod client;
-#[doc(hidden)]
 pub mod clock;
-#[doc(hidden)]
 pub mod cluster;
-#[doc(hidden)]
 pub mod digest;
 pub mod disk;
-#[doc(hidden)]
 pub mod driver;
-#[doc(hidden)]
 pub mod engine;
-#[doc(hidden)]
 pub mod flushed_offsets;
 mod glob;
-#[doc(hidden)]
 pub mod group;
 mod guard;
 pub mod history;
 mod kind;
 #[cfg(all(feature = "madsim", madsim))]
+#[warn(missing_docs, rustdoc::private_intra_doc_links)]
 pub mod kit;
 mod linking;
-#[doc(hidden)]
 pub mod model;
-#[doc(hidden)]
 pub mod nemesis;
-#[doc(hidden)]
 pub mod network;
-#[doc(hidden)]
 pub mod node;
 mod object_store;
-#[doc(hidden)]
 pub mod partition_table;
 pub mod plan;
-#[doc(hidden)]
 pub mod random;
 pub mod report;
-#[doc(hidden)]
 pub mod run;
 pub mod scenario;
 mod schemas;
@@ -99,10 +88,7 @@ mod source;
 mod tests;
 pub mod time;
 mod timeline;
-#[doc(hidden)]
 pub mod trace;
-#[doc(hidden)]
 pub mod transaction;
 mod trigger;
-#[doc(hidden)]
 pub mod workload;

@@ -31,28 +31,23 @@ pub trait Node {
     }
 
     /// Takes the beginning of a large frame. [`Call::Frame`] follows with all of it, unless the sender stops.
-    #[doc(hidden)]
     fn on_frame_part(&mut self, _now: Now, _part: FramePart) {}
 
     /// Notes that a connection has taken a part of its responses.
-    #[doc(hidden)]
     fn on_send_progress(&mut self, _now: Now, _connection: ConnectionId) {}
 
     /// Compares its memory with what it would load from the files that `perform` reads.
-    #[doc(hidden)]
     fn compare_with_replay(&mut self, _perform: &mut Perform<'_>) -> Vec<Comparison> {
         Vec::new()
     }
 
     /// Returns the bytes that it holds for clients: requests, responses, reads and downloads.
-    #[doc(hidden)]
     fn client_memory(&self) -> usize {
         0
     }
 }
 
 /// How much of a frame has arrived.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct FramePart {
     pub(crate) connection: ConnectionId,
@@ -82,7 +77,7 @@ pub struct Probe {
 pub struct AssignmentProbe {
     /// The partition.
     pub partition: TopicPartition,
-    /// The topic id, or zero if it is not reported.
+    /// The topic id.
     pub topic_id: Uuid,
     /// The partition epoch.
     pub partition_epoch: i32,
@@ -118,7 +113,7 @@ pub struct QuorumProbe {
 pub struct PartitionProbe {
     /// The partition.
     pub partition: TopicPartition,
-    /// The topic id, or zero if it is not reported.
+    /// The topic id.
     pub topic_id: Uuid,
     /// Its index in the scenario, if it has one.
     pub partition_ref: Option<PartitionRef>,
@@ -167,42 +162,27 @@ pub struct Seat {
     pub is_late: bool,
 }
 
-/// Starts brokers of one release.
+/// Starts brokers of one kind: the real one, or one with a flaw or a wrapper.
 #[derive(Clone)]
-pub struct Release {
-    name: &'static str,
-    start: Rc<StartNode>,
-}
+pub struct NodeFactory(Rc<StartNode>);
 
 type StartNode = dyn Fn(&Seat, Identity, Now) -> Box<dyn Node>;
 
-impl Release {
-    /// Creates a release from a name and a broker constructor.
-    pub fn new(
-        name: &'static str,
-        start: impl Fn(&Seat, Identity, Now) -> Box<dyn Node> + 'static,
-    ) -> Self {
-        Self {
-            name,
-            start: Rc::new(start),
-        }
-    }
-
-    /// Returns its name.
-    #[must_use]
-    pub const fn name(&self) -> &'static str {
-        self.name
+impl NodeFactory {
+    /// Wraps a broker constructor.
+    pub fn new(start: impl Fn(&Seat, Identity, Now) -> Box<dyn Node> + 'static) -> Self {
+        Self(Rc::new(start))
     }
 
     /// Starts a broker.
     #[must_use]
     pub fn start(&self, seat: &Seat, identity: Identity, now: Now) -> Box<dyn Node> {
-        (self.start)(seat, identity, now)
+        (self.0)(seat, identity, now)
     }
 }
 
-impl fmt::Debug for Release {
+impl fmt::Debug for NodeFactory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Release").field(&self.name).finish()
+        f.write_str("NodeFactory")
     }
 }

@@ -126,7 +126,6 @@ impl Report {
     }
 
     /// Returns the capacities that were full at some time.
-    #[doc(hidden)]
     pub fn filled_capacities(&self) -> impl Iterator<Item = Capacity> {
         self.filled.iter().copied()
     }

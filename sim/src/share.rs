@@ -28,7 +28,7 @@ pub(crate) struct SharePlan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AcknowledgeType {
     Accept = 1,
-    Release = 2,
+    NodeFactory = 2,
     Reject = 3,
     Renew = 4,
 }

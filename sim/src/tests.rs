@@ -10,10 +10,10 @@ use seedlog_core::{
 };
 
 use crate::{
-    broker::today,
+    broker::real_brokers,
     disk::Survival,
     history::Acks,
-    node::{Node, Probe, QuorumProbe, Release},
+    node::{Node, NodeFactory, Probe, QuorumProbe},
     plan::{Fault, Glob, Moment, OpKind, Trigger},
     report::Report,
     run::compare,
@@ -51,10 +51,10 @@ struct Flawed {
     produce: Option<(ConnectionId, i16, i32)>,
 }
 
-fn flawed(flaw: Flaw) -> Release {
-    Release::new("flawed", move |seat, identity, now| {
+fn flawed(flaw: Flaw) -> NodeFactory {
+    NodeFactory::new(move |seat, identity, now| {
         Box::new(Flawed {
-            node: today().start(seat, identity, now),
+            node: real_brokers().start(seat, identity, now),
             flaw,
             produce: None,
         })
@@ -113,8 +113,8 @@ impl Node for Flawed {
 
 /// Runs seeds until one fails, which it must by `checker`.
 #[track_caller]
-fn assert_found_by(checker: &str, scenario: &Scenario, release: &Release) -> Report {
-    let mut reports = (0..30).map(|seed| scenario.run(seed, release));
+fn assert_found_by(checker: &str, scenario: &Scenario, factory: &NodeFactory) -> Report {
+    let mut reports = (0..30).map(|seed| scenario.run(seed, factory));
     let report = reports.find(|it| !it.is_ok()).expect("a seed fails");
     assert_eq!(report.failed_checker(), Some(checker), "{report}");
     report
@@ -144,7 +144,7 @@ mod planted {
     #[test]
     fn missing_directory_sync_is_found() {
         let scenario = losing_power(5).planted(PlantedSet::only(Planted::B44));
-        assert_found_by("CommitDurable", &scenario, &today());
+        assert_found_by("CommitDurable", &scenario, &real_brokers());
     }
 
     #[test]
@@ -161,7 +161,7 @@ mod planted {
             .fault_at(2_000, corruption)
             .beyond_budget()
             .planted(PlantedSet::only(Planted::B47));
-        assert_found_by("RecoveryOracle", &scenario, &today());
+        assert_found_by("RecoveryOracle", &scenario, &real_brokers());
     }
 }
 
@@ -173,8 +173,8 @@ fn panic_is_found_with_its_message() {
 
 #[test]
 fn offset_given_twice_is_found() {
-    let release = flawed(Flaw::AcknowledgesOffsetZero);
-    let report = scenario().run(0, &release).to_string();
+    let factory = flawed(Flaw::AcknowledgesOffsetZero);
+    let report = scenario().run(0, &factory).to_string();
     assert!(report.contains("FAILED inconsistent-offsets"), "{report}");
 }
 
@@ -198,9 +198,11 @@ fn crash_whose_operation_comes_after_the_faults_takes_no_completion_with_it() {
             nth,
             moment,
         };
-        scenario().fault(when, Fault::crash(0, 1)).run(1, &today())
+        scenario()
+            .fault(when, Fault::crash(0, 1))
+            .run(1, &real_brokers())
     };
-    let operations = Vec::from_iter(1..=scenario().run(1, &today()).tally.storage_ops);
+    let operations = Vec::from_iter(1..=scenario().run(1, &real_brokers()).tally.storage_ops);
     let crashes = |nth: &u64| run(*nth, Moment::Before).tally.effective_faults() > 0;
     let first_late = operations.partition_point(crashes);
     for nth in &operations[first_late - 10..first_late + 10] {
@@ -214,17 +216,17 @@ fn crash_whose_operation_comes_after_the_faults_takes_no_completion_with_it() {
 fn run_is_a_function_of_scenario_and_seed() {
     for seed in 0..5 {
         let scenario = losing_power(3).lasting_ms(2_500);
-        assert_eq!(compare(&scenario, seed, &today()), None);
+        assert_eq!(compare(&scenario, seed, &real_brokers()), None);
     }
 }
 
 #[test]
 fn plan_alone_replays_a_run() {
     let scenario = losing_power(3);
-    let first = scenario.run(3, &today());
+    let first = scenario.run(3, &real_brokers());
     let text = first.plan.to_text();
     let again = self::scenario().plan(crate::plan::Plan::from_text(&text).unwrap());
-    assert_eq!(again.run(3, &today()).digest, first.digest);
+    assert_eq!(again.run(3, &real_brokers()).digest, first.digest);
 }
 
 #[test]
@@ -233,14 +235,14 @@ fn difference_of_two_runs_is_shown() {
 
     // Every second run starts a broker that acknowledges wrong offsets, so the run is not a function of the seed.
     let runs = Rc::new(Cell::new(0));
-    let fickle = Release::new("fickle", move |seat, identity, now| {
+    let fickle = NodeFactory::new(move |seat, identity, now| {
         runs.set(runs.get() + 1);
-        let release = if runs.get() % 2 == 0 {
+        let factory = if runs.get() % 2 == 0 {
             flawed(Flaw::AcknowledgesOffsetZero)
         } else {
-            today()
+            real_brokers()
         };
-        release.start(seat, identity, now)
+        factory.start(seat, identity, now)
     });
     let difference = compare(&scenario(), 1, &fickle).unwrap();
     assert!(difference.step > 0);
@@ -260,7 +262,7 @@ fn async_scenario_drives_the_cluster_on_virtual_time() {
     let run = |seed: u64| {
         block_on(seed, async move {
             let scenario = scenario();
-            let kit = Kit::new(Madsim, scenario.cluster(seed, &today()));
+            let kit = Kit::new(Madsim, scenario.cluster(seed, &real_brokers()));
             let profile = ProducerProfile {
                 targets: scenario.targets(),
                 acks: Acks::All,

@@ -2,7 +2,7 @@
 
 use seedlog_core::ids::NodeId;
 use seedlog_sim::{
-    broker::today,
+    broker::real_brokers,
     disk::Survival,
     history::Acks,
     plan::Fault,
@@ -19,7 +19,7 @@ fn scenario() -> Scenario {
 
 #[test]
 fn healthy_broker_passes() {
-    let report = scenario().run(1, &today());
+    let report = scenario().run(1, &real_brokers());
     println!("{report}");
     report.assert_ok();
 }
@@ -34,7 +34,7 @@ fn power_loss_is_survived() {
     for seed in 0..5 {
         scenario()
             .fault_at(2_000, loss.clone())
-            .run(seed, &today())
+            .run(seed, &real_brokers())
             .assert_ok();
     }
 }

@@ -14,10 +14,10 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 use seedlog_sim::{
-    broker::today,
+    broker::real_brokers,
     client::{Client, ClientInput, ClientLink, ClientOutput},
     cluster::{ClientId, Cluster},
-    node::{Node, Probe, Release},
+    node::{Node, NodeFactory, Probe},
     plan::Fault,
     scenario::Scenario,
 };
@@ -75,14 +75,14 @@ impl World {
     pub(crate) fn new(scenario: &Scenario, nodes: usize) -> Self {
         let mailbox = Rc::<RefCell<Mailbox>>::default();
         let shared = Rc::clone(&mailbox);
-        let release = Release::new("today", move |seat, identity, now| {
+        let factory = NodeFactory::new(move |seat, identity, now| {
             Box::new(Watched {
-                node: today().start(seat, identity, now),
+                node: real_brokers().start(seat, identity, now),
                 id: std::env::var_os("SEEDLOG_TRACE").map(|_| seat.id.0),
                 mailbox: Rc::clone(&shared),
             })
         });
-        let mut cluster = scenario.cluster_without_checkers(1, &release);
+        let mut cluster = scenario.cluster_without_checkers(1, &factory);
         Self {
             client: cluster.add_client(Box::new(Relay(Rc::clone(&mailbox)))),
             links: vec![None; nodes],

@@ -2,10 +2,10 @@
 
 use seedlog_core::ids::{Epoch, NodeId};
 use seedlog_sim::{
-    broker::today,
+    broker::real_brokers,
     cluster::Cluster,
     disk::LinkFaults,
-    node::Release,
+    node::NodeFactory,
     plan::{Fault, node_id},
     scenario::Scenario,
 };
@@ -92,7 +92,7 @@ fn settled(mut disk: Disk) -> Disk {
 }
 
 /// Starts a node that compacts `table`, and deletes the records of all other topics.
-fn start(disk: &Disk, release: &Release) -> Cluster {
+fn start(disk: &Disk, factory: &NodeFactory) -> Cluster {
     let mut scenario = Scenario::new("import", "links");
     for (name, value) in [
         // The fixture has ACLs.
@@ -104,7 +104,7 @@ fn start(disk: &Disk, release: &Release) -> Cluster {
     ] {
         scenario = scenario.property(name, value);
     }
-    let mut cluster = scenario.cluster_without_checkers(1, release);
+    let mut cluster = scenario.cluster_without_checkers(1, factory);
     let (node, down_ms) = (0, 1 << 30);
     cluster.strike(Fault::Crash {
         node: node_id(node),
@@ -133,11 +133,11 @@ fn run_to_end(cluster: &mut Cluster) -> u64 {
 
 /// Cuts the power at every `stride`th step of the disk, and then lets compaction and deletion finish.
 fn assert_outside_stays(disk: &Disk, stride: u64) {
-    let (before, release) = (outside_files(disk), today());
-    let end = run_to_end(&mut start(disk, &release));
+    let (before, factory) = (outside_files(disk), real_brokers());
+    let end = run_to_end(&mut start(disk, &factory));
     let mut step = disk.step();
     while step <= end {
-        let mut cluster = start(disk, &release);
+        let mut cluster = start(disk, &factory);
         // A longer run would look at the disk only every so many events.
         while cluster.disk(0).step() < step {
             cluster.run(cluster.now().plus_nanos(20_000), |_| false);
@@ -218,7 +218,7 @@ fn power_loss_at_any_step_of_compaction_and_deletion_spares_kafkas_files() {
 #[test]
 fn backup_made_of_hard_links_stays_as_it_was() {
     // The node has run, so the backup has its journal too.
-    let mut cluster = start(&moved_import(COUNTS_ONE), &today());
+    let mut cluster = start(&moved_import(COUNTS_ONE), &real_brokers());
     let limit = cluster.now().plus_millis(120_000);
     assert!(cluster.run(limit, Cluster::all_ready));
 

@@ -195,7 +195,6 @@ impl Admission {
     }
 
     /// Returns for how many sweeps the frame with the longest wait has waited, among the first of each queue.
-    #[doc(hidden)]
     #[must_use]
     pub fn waited_sweeps(&self) -> u64 {
         let waits = self.first_waiters().map(|(_, it)| self.sweeps - it.since);

@@ -12,7 +12,6 @@ use crate::{
 impl Broker {
     /// Returns the clients that have stopped reading a response whose memory others wait for. The driver calls this once a second
     /// and closes them. `last_progress` gives the time at which a connection's socket last took bytes, if it has any left to send.
-    #[doc(hidden)]
     #[must_use]
     pub fn stalled_readers(
         &self,
@@ -23,7 +22,6 @@ impl Broker {
     }
 
     /// Returns a sum that is 0 once the broker holds no request, response, read or download for a client.
-    #[doc(hidden)]
     #[must_use]
     pub fn client_bytes(&self) -> usize {
         self.frontend.counted_bytes() + self.replicas.partitions().remote_cache_bytes()

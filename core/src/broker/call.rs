@@ -107,7 +107,6 @@ pub enum Call {
         result: StoreResult,
     },
     /// The driver has fetched the keys that verify the bearer tokens of a listener, which must offer OAUTHBEARER.
-    #[doc(hidden)]
     TokenKeys {
         fetched_at: Instant,
         /// The listener's index.
@@ -118,10 +117,8 @@ pub enum Call {
         verifier: Option<Arc<dyn TokenVerifier>>,
     },
     /// The schema registry's REST server has a command. One `Effect::Schemas` with the same id follows.
-    #[doc(hidden)]
     Schemas { id: u64, command: Box<Command> },
     /// A frame has waited this long for [admission](crate::admission). The driver reports this once a second while any does.
-    #[doc(hidden)]
     RequestsWaited { seconds: u64 },
     /// The deadline has passed.
     Timeout,

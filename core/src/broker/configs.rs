@@ -116,7 +116,6 @@ impl Broker {
     }
 
     /// Returns the name of a topic in this broker's metadata.
-    #[doc(hidden)]
     #[must_use]
     pub fn topic_name(&self, id: crate::ids::Uuid) -> Option<&str> {
         Some(
@@ -149,7 +148,6 @@ impl Broker {
 
     /// Counts a client's connection towards `connection_creation_rate`. One that exceeds it must be closed after the returned
     /// time. The driver keeps the counts, because no effect depends on them.
-    #[doc(hidden)]
     pub fn throttle_connection(
         &self,
         rates: &mut ConnectionRates,

@@ -29,7 +29,6 @@ mod disk_watch;
 mod effects;
 mod joining;
 mod liveness;
-#[doc(hidden)]
 pub mod mirroring;
 mod outbound;
 mod peer_logins;
@@ -38,7 +37,6 @@ mod probe;
 mod repairing;
 mod replay_check;
 mod routing;
-#[doc(hidden)]
 pub mod schemas;
 mod security;
 mod starting;
@@ -49,7 +47,7 @@ mod tiering;
 
 use std::collections::VecDeque;
 
-pub use probe::{PROBE_VERSION, PartitionProbe, Probe, QuorumProbe};
+pub use probe::{PartitionProbe, Probe, QuorumProbe};
 use rand_chacha::{
     ChaCha12Rng,
     rand_core::{Rng, SeedableRng},
@@ -60,7 +58,6 @@ pub use self::call::Call;
 use self::{
     coordinating::Coordinators, outbound::Outbound, peer_logins::PeerLogins, stopping::Stopping,
 };
-#[doc(hidden)]
 pub use crate::frontend::ConnectionRates;
 pub use crate::{
     boundary::{BrokerConfig, Identity, Listener, Voter},

@@ -1,4 +1,4 @@
-//! A small, versioned snapshot of broker state, so that white-box checkers need no private fields.
+//! A small snapshot of broker state, so that white-box checkers need no private fields.
 
 use std::hash::Hasher as _;
 
@@ -12,14 +12,9 @@ use crate::{
     replication::{FlushPolicy, Leadership, Partition, PartitionState},
 };
 
-/// The snapshot's version, bumped when a field changes its meaning.
-pub const PROBE_VERSION: u16 = 1;
-
 /// A broker at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// [`PROBE_VERSION`] of the broker that made it.
-    pub version: u16,
     /// Whether the broker serves clients.
     pub ready: bool,
     /// The controller quorum as this node knows it.
@@ -29,7 +24,7 @@ pub struct Probe {
     /// Every partition, by name.
     pub partitions: Vec<PartitionProbe>,
     /// The number of requests that await a response.
-    pub unanswered: usize,
+    pub pending_requests: usize,
 }
 
 /// The controller quorum at one moment.
@@ -63,11 +58,11 @@ pub struct PartitionProbe {
     /// Its topic's id.
     pub topic_id: Uuid,
     /// The flush policy.
-    pub rule: FlushPolicy,
+    pub flush_policy: FlushPolicy,
     /// The state of the log.
     pub state: PartitionState,
     /// Whether a truncation is in progress; the offsets are inconsistent until it completes.
-    pub is_cutting: bool,
+    pub is_truncating: bool,
     /// The log start offset.
     pub start: Offset,
     /// One past the last assigned offset.
@@ -117,12 +112,11 @@ pub(super) fn take(broker: &Broker) -> Probe {
         .collect();
     partitions.sort_by(|one, other| one.name.cmp(&other.name));
     Probe {
-        version: PROBE_VERSION,
         ready: broker.is_serving(),
         quorum,
         voter_ends,
         partitions,
-        unanswered: broker.frontend.pending_requests(),
+        pending_requests: broker.frontend.pending_requests(),
     }
 }
 
@@ -147,9 +141,9 @@ fn of(partition: &Partition) -> PartitionProbe {
     PartitionProbe {
         name: partition.name().clone(),
         topic_id: partition.topic_id(),
-        rule: partition.settings().flush_policy,
+        flush_policy: partition.settings().flush_policy,
         state: partition.state(),
-        is_cutting: log.state() == LogState::Opening,
+        is_truncating: log.state() == LogState::Opening,
         start: log.start(),
         end: log.end(),
         written: log.written_end(),

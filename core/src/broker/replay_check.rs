@@ -5,7 +5,6 @@ use crate::replay_check::{Comparison, Files, Perform};
 
 impl Broker {
     /// Changes nothing. The driver must have taken all effects.
-    #[doc(hidden)]
     pub fn compare_with_replay(&mut self, perform: &mut Perform<'_>) -> Vec<Comparison> {
         let (Stage::Running, Some(cluster)) = (&self.stage, &self.cluster) else {
             return Vec::new();

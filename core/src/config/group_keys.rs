@@ -37,7 +37,6 @@ settings! {
 }
 
 /// Returns every group config, sorted by name.
-#[doc(hidden)]
 #[must_use]
 pub const fn group_keys() -> &'static [ConfigKey] {
     GROUP_KEYS

@@ -28,7 +28,6 @@ impl MemoryBudget {
     }
 
     /// Returns the limit of admission: `queued.max.request.bytes` if that is set, else the share for requests.
-    #[doc(hidden)]
     #[must_use]
     pub fn request_limit(settings: &StaticConfig) -> usize {
         let set = settings.get(broker_keys::QUEUED_MAX_REQUEST_BYTES);

@@ -9,12 +9,10 @@
 //! `server.properties`, built-in default. Names, types, bounds and messages are those of Kafka 4.4.0's own definition tables. One
 //! default differs on purpose: [`DURABLE_FLUSH_MESSAGES`].
 
-#[doc(hidden)]
 pub mod broker_keys;
 mod broker_settings;
 mod check;
 mod connection_limits;
-#[doc(hidden)]
 pub mod group_keys;
 mod key;
 mod kind;
@@ -22,20 +20,17 @@ mod layers;
 mod log_config;
 mod memory;
 mod security;
-#[doc(hidden)]
 pub mod setting;
 pub(crate) mod skips;
 mod static_config;
 mod synonyms;
 pub(crate) mod tiering;
 mod topic_configs;
-#[doc(hidden)]
 pub mod topic_keys;
 mod validation;
 
 pub use seedlog_wire::properties::{OverrideMap, Property, parse_properties};
 
-#[doc(hidden)]
 pub use self::group_keys::group_keys;
 pub use self::{
     broker_keys::{broker_key, broker_keys},

@@ -220,14 +220,12 @@ impl StaticConfig {
     }
 
     /// Like [`Self::text`], for a handle.
-    #[doc(hidden)]
     #[must_use]
     pub fn text_of<T: Value>(&self, setting: BrokerSetting<T>) -> Option<&str> {
         self.text(setting.name())
     }
 
     /// Returns the value that applies without dynamic configs; `None` if it is null.
-    #[doc(hidden)]
     #[must_use]
     pub fn get<T: Value>(&self, setting: BrokerSetting<T>) -> Option<T> {
         let none = OverrideMap::new();

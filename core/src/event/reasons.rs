@@ -11,22 +11,17 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OfflineReason {
     /// Data below the flushed offset is corrupt.
-    Damaged,
+    Corrupt,
     /// A file below the flushed offset is missing or too short.
     Missing,
     /// The storage failed.
     Fault(StorageFault),
 }
 
-impl OfflineReason {
-    /// [`Self::Damaged`] by its standard name.
-    pub(crate) const CORRUPT: Self = Self::Damaged;
-}
-
 impl fmt::Display for OfflineReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Damaged => f.write_str("fsynced data is corrupt"),
+            Self::Corrupt => f.write_str("fsynced data is corrupt"),
             Self::Missing => f.write_str("fsynced data is missing"),
             Self::Fault(fault) => fault.fmt(f),
         }

@@ -31,7 +31,6 @@ impl CheckedFrame {
     }
 
     /// As [`Self::decode`], with all batches that are worth checking, compressed or not.
-    #[doc(hidden)]
     #[must_use]
     pub fn decode_all(frame: &Bytes) -> Option<Self> {
         Self::select(frame, |records| {
@@ -70,7 +69,6 @@ impl CheckedFrame {
     }
 
     /// As [`Self::prevalidate`], one batch at a time.
-    #[doc(hidden)]
     pub fn prevalidation(&mut self, bytes_max: usize) -> Prevalidation<'_> {
         self.budget = bytes_max;
         Prevalidation {
@@ -107,7 +105,6 @@ fn is_compressed(records: &[u8]) -> bool {
 
 /// The batches of a request that are still to be checked.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Prevalidation<'a> {
     batches: std::slice::IterMut<'a, (Bytes, Option<Prevalidated>)>,
     bytes_left: usize,

@@ -131,9 +131,6 @@ fn send(
     }
 }
 
-/// [`ErrorCode`] is released and exhaustive, so it cannot gain this code.
-const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
-
 /// A controller has no registration apart from the voter set, so there is never one to remove.
 pub(super) fn unregister_controller(
     services: &Services<'_>,
@@ -142,23 +139,24 @@ pub(super) fn unregister_controller(
     let (raft, id) = (services.cluster.raft(), request.controller_id);
     let (error_code, message) = if raft.leader_id().is_some_and(|leader| leader.0 == id) {
         (
-            ErrorCode::InvalidRequest.code(),
+            ErrorCode::InvalidRequest,
             "Controller cannot unregister itself while it is active.".to_owned(),
         )
     } else if raft.voters().iter().any(|voter| voter.id.0 == id) {
         (
-            ErrorCode::InvalidRequest.code(),
+            ErrorCode::InvalidRequest,
             format!(
                 "Controller ID {id} is a voter. Remove it from the quorum, which also unregisters it."
             ),
         )
     } else {
         (
-            CONTROLLER_ID_NOT_REGISTERED,
+            ErrorCode::ControllerIdNotRegistered,
             format!("Controller ID {id} is not currently registered."),
         )
     };
     let mut response = UnregisterControllerResponseData::default();
-    (response.error_code, response.error_message) = (error_code, Some(message.into()));
+    response.error_code = error_code.code();
+    response.error_message = Some(message.into());
     response
 }

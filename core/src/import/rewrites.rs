@@ -59,7 +59,7 @@ impl Rewrites {
 
     /// Returns whether a batch between two offsets may change.
     pub(super) fn affects(&self, start: Offset, end: Offset) -> bool {
-        start < self.unchanged_from || self.emptied.range(start..end).next().is_some()
+        start < self.unchanged_from || self.emptied.range(start..end.max(start)).next().is_some()
     }
 
     /// Returns `None` for a batch that stays as it is.

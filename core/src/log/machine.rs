@@ -258,7 +258,7 @@ impl Log {
         if self.durability.abandon_writes() {
             let fault = match reason {
                 OfflineReason::Fault(fault) => fault,
-                OfflineReason::CORRUPT | OfflineReason::Missing => StorageFault::new(FaultKind::Io),
+                OfflineReason::Corrupt | OfflineReason::Missing => StorageFault::new(FaultKind::Io),
             };
             let from = self.written_end();
             cx.events.push(LogEvent::AppendFailed { from, fault });

@@ -66,7 +66,7 @@ impl Failure {
                 (path, None, OfflineReason::Fault(fault))
             }
             Self::Fault(path, fault) => (path, None, OfflineReason::Fault(fault)),
-            Self::Corrupt(path, at) => (path, Some(at), OfflineReason::CORRUPT),
+            Self::Corrupt(path, at) => (path, Some(at), OfflineReason::Corrupt),
             Self::Missing(path, at) => (path, Some(at), OfflineReason::Missing),
             Self::Offline(path, at, reason) => (path, at, reason),
         }

@@ -54,8 +54,9 @@ impl WriteTimes {
 
     pub(super) fn within(&self, offsets: Range<Offset>) -> impl Iterator<Item = (LastRecord, i64)> {
         let first = |offset: Offset| (offset, Epoch(i32::MIN));
-        let entries = self.times.range(first(offsets.start)..first(offsets.end));
-        entries.map(|(key, time)| (*key, *time))
+        let entries = self.times.range(first(offsets.start)..);
+        let within = entries.take_while(move |((offset, _), _)| *offset < offsets.end);
+        within.map(|(key, time)| (*key, *time))
     }
 
     /// Replaces the content, and rewrites the file if it changed.

@@ -17,11 +17,9 @@ const RANDOM_BYTES: usize = 22;
 const SEPARATOR: char = '_';
 
 /// What [`is_valid`] requires. The id becomes a line of `meta.properties`, and part of the keys in an object store.
-#[doc(hidden)]
 pub const FORM: &str = "a cluster id has at most 200 bytes, and no control characters";
 
 /// Returns whether an operator may choose this id.
-#[doc(hidden)]
 #[must_use]
 pub fn is_valid(id: &str) -> bool {
     id.len() <= 200 && !id.contains(char::is_control)
@@ -44,7 +42,6 @@ pub fn reported(stored: &str) -> &str {
 }
 
 /// Returns whether `chosen` names the cluster with a stored id.
-#[doc(hidden)]
 #[must_use]
 pub fn matches(chosen: &str, stored: &str) -> bool {
     [reported(stored), stored].contains(&chosen.trim())

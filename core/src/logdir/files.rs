@@ -9,7 +9,6 @@ use crate::ids::{NodeId, Uuid};
 /// Name of the file with the cluster, node and directory ids.
 pub const META_PROPERTIES: &str = "meta.properties";
 /// Name of the file that the format step leaves; Kafka has none.
-#[doc(hidden)]
 pub const BOOTSTRAP_PROPERTIES: &str = "bootstrap.properties";
 /// Name of the clean-shutdown marker.
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";

@@ -3,7 +3,6 @@
 mod checkpoints;
 mod clean_marker;
 mod closed_sizes;
-#[doc(hidden)]
 pub mod cluster_id;
 pub mod files;
 mod flushed_offsets;

@@ -180,7 +180,7 @@ impl RaftError {
                 | Self::Corrupt { .. }
                 | Self::Sequence { .. }
                 | Self::Offline {
-                    reason: OfflineReason::CORRUPT | OfflineReason::Missing,
+                    reason: OfflineReason::Corrupt | OfflineReason::Missing,
                     ..
                 }
         )

@@ -121,7 +121,6 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// If the source fails or is corrupt.
-    #[doc(hidden)]
     pub fn next_entry(&mut self) -> Result<Option<Entry>, ReadError> {
         let Some(len) = self
             .read(4)?

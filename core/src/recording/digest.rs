@@ -32,7 +32,6 @@ impl Digest {
     ///
     /// # Panics
     /// If it is not [assembled](Effect::assemble).
-    #[doc(hidden)]
     pub fn add_effect(&mut self, effect: &Effect) {
         match effect {
             Effect::Send { connection, frame } => {

@@ -10,7 +10,6 @@ mod tests;
 
 use std::io;
 
-#[doc(hidden)]
 pub use self::codec::encode_call;
 pub use self::{
     container::{Compressor, Reader},
@@ -28,7 +27,6 @@ pub const ENTRY_BYTES_MAX: usize = 256 << 20;
 
 /// A recording has `Build`, then `Start` and its `Digest`, then each `Call` and its `Digest`. It can end anywhere.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub enum Entry {
     /// Identifies the executable.
     Build(String),

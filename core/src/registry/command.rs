@@ -63,7 +63,6 @@ pub enum Command {
     /// Like [`Self::Referrers`], with the soft-deleted schemas.
     AllReferrers { subject: String, version: i32 },
     /// Fails unless the registry has never been used. Then it stops taking schemas, so that a cluster link can replace its topic.
-    #[doc(hidden)]
     Vacate { is_dry_run: bool },
 }
 

@@ -48,7 +48,6 @@ pub(crate) fn initial_users(
 ///
 /// # Errors
 /// If the value is malformed.
-#[doc(hidden)]
 pub fn without_passwords(text: &str, seed: [u8; 32]) -> Result<String, &'static str> {
     let users = derive(text, seed)?;
     let entries = (users.iter()).map(|(name, scram, it)| initial_user_entry(name, *scram, it));

@@ -34,7 +34,6 @@ pub(crate) use self::{
 };
 
 /// Runs every SASL parser on `bytes`, for fuzzing. Returns how many accepted them.
-#[doc(hidden)]
 pub fn parse_untrusted(bytes: &[u8]) -> usize {
     let text = String::from_utf8_lossy(bytes);
     let accepted = [

@@ -445,6 +445,9 @@ impl Window {
     }
 
     fn update(&mut self, offsets: Range<Offset>, change: impl Fn(&mut Span)) {
+        if offsets.start > offsets.end {
+            return;
+        }
         self.split(offsets.start);
         self.split(offsets.end);
         self.spans

@@ -27,7 +27,6 @@ mod record_buffer;
 mod record_write;
 
 pub use atomic_file::{AtomicFile, ReadFile, ReadProgress};
-#[doc(hidden)]
 pub use link_counts::LinkCounts;
 pub use op::{
     Completion, DirEntry, EntryKind, FaultKind, FileOp, OpResult, StorageFault, StorageOp,

@@ -33,7 +33,6 @@ impl RecordPieces {
 
 /// A [`FileOp::Write`] that is still to be assembled.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct RecordWrite {
     pub id: OpId,
     pub file: FileId,

@@ -180,7 +180,6 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    #[doc(hidden)]
     pub fn new(topic: &str, partition: i32) -> Self {
         let topic = TopicName::new(topic);
         Self { topic, partition }

@@ -3,18 +3,20 @@
 //! This is the part of Seedlog's core that a client needs. It uses no socket, file, clock, thread or entropy source, and has no
 //! broker code. `seedlog-core` re-exports it, and `seedlog::client` drives the machines on tokio.
 //!
-//! Hidden items are for Seedlog's own crates, and are not a stable interface.
+//! This crate is internal: any release may change what `seedlog-client` does not re-export.
+
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "an internal crate"
+)]
 
 pub mod batch;
 pub mod client;
-#[doc(hidden)]
 pub mod id_ranges;
 pub mod ids;
-#[doc(hidden)]
 pub mod planted;
-#[doc(hidden)]
 pub mod properties;
 pub mod protocol;
-#[doc(hidden)]
 pub mod security;
 pub mod time;

@@ -298,7 +298,6 @@ impl PlantedSet {
 
     /// Starts the leader epochs and partition epochs of new topics at `first_epoch`.
     #[cfg(feature = "planted-bugs")]
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_first_epoch(self, first_epoch: i32) -> Self {
         Self {
@@ -308,7 +307,6 @@ impl PlantedSet {
     }
 
     /// Returns the first epoch of a new topic, which is 0 outside the simulator.
-    #[doc(hidden)]
     #[must_use]
     #[inline]
     pub const fn first_epoch(self) -> i32 {
@@ -320,7 +318,6 @@ impl PlantedSet {
 
     /// Sets how far the core shrinks its capacity number `index`. The level is at most 3.
     #[cfg(feature = "planted-bugs")]
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_capacity_level(mut self, index: usize, level: u8) -> Self {
         let (levels, shift) = (&mut self.capacity_levels[index / 4], index % 4 * 2);
@@ -329,7 +326,6 @@ impl PlantedSet {
     }
 
     /// Returns the level of a capacity, which is 0 outside the simulator.
-    #[doc(hidden)]
     #[must_use]
     #[inline]
     pub const fn capacity_level(self, index: usize) -> u8 {
@@ -344,7 +340,6 @@ impl PlantedSet {
 
     /// Has `observer` called with the number of a capacity whenever that is full.
     #[cfg(feature = "planted-bugs")]
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_fill_observer(self, observer: fn(usize)) -> Self {
         Self {
@@ -354,7 +349,6 @@ impl PlantedSet {
     }
 
     /// Does nothing outside the simulator.
-    #[doc(hidden)]
     #[inline]
     pub fn on_capacity_full(self, index: usize) {
         #[cfg(feature = "planted-bugs")]

@@ -59,7 +59,6 @@ fn is_blank(character: char) -> bool {
 }
 
 /// Returns whether a character outside ASCII looks like a blank, or like nothing.
-#[doc(hidden)]
 #[must_use]
 pub fn is_invisible(character: char) -> bool {
     !character.is_ascii() && character.is_whitespace()
@@ -70,7 +69,6 @@ pub fn is_invisible(character: char) -> bool {
 }
 
 /// Returns whether a character is one of those that word processors put in place of `"` and `'`.
-#[doc(hidden)]
 #[must_use]
 pub const fn is_curly_quote(character: char) -> bool {
     matches!(

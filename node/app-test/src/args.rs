@@ -22,7 +22,6 @@ const REPORTS: &str = "Reports";
 const BROKERS: &str = "The brokers";
 
 #[derive(Clone, Debug, clap::Args)]
-#[doc(hidden)]
 pub struct TestArgs {
     #[command(flatten)]
     pub(crate) workload: Workload,

@@ -1,4 +1,12 @@
 //! `seedlog test`: runs an unmodified application under faults, and judges it by what the brokers saw.
+//!
+//! This crate is internal: any release may change it.
+
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "an internal crate"
+)]
 
 mod activity;
 mod args;
@@ -47,14 +55,12 @@ use self::{
     plan::Coverage,
     report::{Report, RunReport, Verdict},
 };
-#[doc(hidden)]
 pub use self::{args::TestArgs, options::Options};
 
 const NO_VERDICT: u8 = 2;
 const INTERRUPTED: u8 = 130;
 
-/// Runs the test. Like all of this crate, it is only for the `seedlog` binary.
-#[doc(hidden)]
+/// Runs the test.
 pub fn run(args: &TestArgs) -> ExitCode {
     if std::env::var_os("SEEDLOG_LOG").is_some() {
         logging::start();

@@ -167,11 +167,9 @@ pub(crate) fn exit_code(ended: Result<Exit, StartError>) -> ExitCode {
 pub struct StartArgs {
     /// The configuration file, with Kafka's property names [default: KAFKA_* variables, as in Kafka's container image]
     #[arg(long, value_name = "FILE")]
-    #[doc(hidden)]
     pub config: Option<std::path::PathBuf>,
     /// A property that overrides the file; repeatable
     #[arg(long = "override", value_name = "NAME=VALUE")]
-    #[doc(hidden)]
     pub overrides: Vec<String>,
 }
 

@@ -1,6 +1,8 @@
 //! Kafka's command-line tools, for health checks and init containers. The binary acts as one if it is run under that name.
 //!
 //! Scripts parse their output, so each prints what the tool of Kafka 4.4 prints. `tests/stages/kafka_tools` compares the two.
+//!
+//! This crate is internal: any release may change it.
 
 mod acls;
 mod admin;
@@ -106,7 +108,6 @@ fn failure(text: impl Into<Box<str>>) -> ToolError {
 }
 
 /// Runs the tool that the process is named after, if there is one.
-#[doc(hidden)]
 pub fn run() -> Option<ExitCode> {
     let program = env::args_os().next()?;
     let name = Path::new(&program).file_name()?.to_str()?;

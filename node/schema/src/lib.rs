@@ -1,6 +1,10 @@
 //! Avro, Protobuf and JSON Schema: parsing, canonical forms, compatibility and record encoding.
 //!
 //! Every function is pure and bounded. None reads a file or fetches a URL.
+//!
+//! This crate is internal: any release may change it.
+
+#![allow(rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
 mod avro;
 mod json;
@@ -80,7 +84,6 @@ impl Schema {
     }
 
     /// Returns a text that two schemas share only if the id of either may label the records of both.
-    #[doc(hidden)]
     #[must_use]
     pub fn identity(&self, normalize: bool) -> String {
         // The order of JSON keys never distinguishes two schemas.
@@ -92,7 +95,6 @@ impl Schema {
     }
 
     /// Returns whether the sender's records count on message indexes that normalizing would move.
-    #[doc(hidden)]
     #[must_use]
     pub fn needs_own_layout(&self) -> bool {
         matches!(&self.0, Parsed::Protobuf(schema) if schema.needs_own_layout())
@@ -134,7 +136,6 @@ impl Schema {
     }
 
     /// Like [`Self::encode`], from text. Fails rather than change a number that a [`Value`] cannot hold.
-    #[doc(hidden)]
     pub fn encode_text(&self, text: &str, message: Option<&str>) -> Result<Vec<u8>, Error> {
         let value = serde_json::from_str(text).map_err(Error::new)?;
         match &self.0 {
@@ -151,7 +152,6 @@ impl Schema {
     }
 
     /// Like [`Self::decode`], to one line of JSON in which each number keeps its digits.
-    #[doc(hidden)]
     pub fn decode_text(&self, payload: &[u8]) -> Result<String, Error> {
         match &self.0 {
             Parsed::Json(_) => json::minified(str::from_utf8(payload).map_err(Error::new)?),

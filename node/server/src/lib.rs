@@ -1,7 +1,12 @@
 //! The production driver of Seedlog: sockets, files and configuration around the sans-IO core.
 //!
-//! Depend on the package `seedlog`, which re-exports this one and adds the command line. They are separate so that only the code on
-//! the request path is optimised. Items that are hidden here are for the command line, and are not a stable interface.
+//! This crate is internal: any release may change what the package `seedlog` does not re-export.
+
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "an internal crate"
+)]
 
 /// Replaces the macro from which `tracing` takes an event's target. Log filters and JSON logs use the paths `seedlog::…`.
 macro_rules! module_path {
@@ -20,27 +25,23 @@ macro_rules! module_path {
 mod cgroup;
 pub mod client;
 pub mod config;
+#[warn(missing_docs, rustdoc::private_intra_doc_links)]
 pub mod embedded;
+#[warn(missing_docs, rustdoc::private_intra_doc_links)]
 pub mod faults;
 pub mod files;
 pub mod logging;
 mod machine;
-#[doc(hidden)]
 pub mod monitor;
-#[doc(hidden)]
 pub mod node;
 mod oidc;
 pub mod recording;
 mod registry;
-#[doc(hidden)]
 pub mod remote;
 pub mod shard;
-#[doc(hidden)]
 pub mod signals;
-#[doc(hidden)]
 pub mod sys;
 mod systemd;
-#[doc(hidden)]
 pub mod tls;
 
 pub use machine::Machine;

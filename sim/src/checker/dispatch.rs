@@ -3,8 +3,8 @@
 use seedlog_core::ids::{TopicPartition, Uuid};
 
 use super::{
-    ApplicationCheckers, Cause, Checker, Findings, Moment, Results, Seen, Verdict,
-    application::Context, exemptions, probe_diff::ProbeDiff,
+    ApplicationCheckers, Cause, Checker, Findings, Moment, Seen, Verdict, application::Context,
+    exemptions, probe_diff::ProbeDiff,
 };
 use crate::{
     application::Observation, disk::Disk, history::PartitionRef, model::ReferenceModel,
@@ -17,7 +17,7 @@ pub struct Checkers {
     model: ReferenceModel,
     checkers: Vec<Box<dyn Checker>>,
     applications: ApplicationCheckers,
-    results: Results,
+    findings: Findings,
     diff: ProbeDiff,
     /// When the checkers last saw all disks, and the committed end of the metadata log then.
     disks_seen: (SimTime, i64),
@@ -33,7 +33,7 @@ impl Checkers {
             model,
             checkers,
             applications: ApplicationCheckers::new(Vec::new()),
-            results: Results::default(),
+            findings: Findings::default(),
             diff: ProbeDiff::default(),
             disks_seen: (SimTime::START, 0),
             omitted: None,
@@ -67,20 +67,20 @@ impl Checkers {
         observation: &Observation,
         cause: Option<&Cause<'_>>,
     ) {
-        let discarded = &mut Results::default();
-        let results = if self.checkers.is_empty() {
+        let discarded = &mut Findings::default();
+        let findings = if self.checkers.is_empty() {
             discarded
         } else {
-            &mut self.results
+            &mut self.findings
         };
         if let Observation::Mismatch(mismatch) = observation {
-            let verdict = &mut results.verdict(mismatch.audit.name(), moment);
+            let verdict = &mut findings.verdict(mismatch.audit.name(), moment);
             return exemptions::judge_mismatch(&self.model, mismatch, cause, verdict);
         }
         let mut context = Context {
             model: &self.model,
             moment,
-            results,
+            findings,
         };
         self.applications
             .observe(&mut context, client, observation, cause);
@@ -98,7 +98,7 @@ impl Checkers {
             return;
         }
         for checker in &mut self.checkers {
-            let mut verdict = self.results.verdict(checker.name(), moment);
+            let mut verdict = self.findings.verdict(checker.name(), moment);
             checker.see(&self.model, seen, &mut verdict);
         }
     }
@@ -116,7 +116,7 @@ impl Checkers {
                 Some(probe)
             };
             if let Some(probe) = shown {
-                let mut verdict = self.results.verdict(checker.name(), moment);
+                let mut verdict = self.findings.verdict(checker.name(), moment);
                 checker.see(
                     &self.model,
                     &Seen::Probe { node, probe, disk },
@@ -134,7 +134,7 @@ impl Checkers {
     pub(crate) fn see_disks(&mut self, moment: Moment, disks: &[&Disk]) {
         self.disks_seen = (moment.at, self.model.metadata_committed_end());
         for checker in &mut self.checkers {
-            let mut verdict = self.results.verdict(checker.name(), moment);
+            let mut verdict = self.findings.verdict(checker.name(), moment);
             checker.see_disks(&self.model, disks, &mut verdict);
         }
     }
@@ -142,29 +142,24 @@ impl Checkers {
     /// Runs the end-of-run checks.
     pub fn judge(&mut self, moment: Moment) {
         for checker in &mut self.checkers {
-            let mut verdict = self.results.verdict(checker.name(), moment);
+            let mut verdict = self.findings.verdict(checker.name(), moment);
             checker.judge(&self.model, &mut verdict);
         }
         self.applications.judge(&mut Context {
             model: &self.model,
             moment,
-            results: &mut self.results,
+            findings: &mut self.findings,
         });
     }
 
     /// Returns the findings so far.
     #[must_use]
     pub const fn findings(&self) -> &Findings {
-        &self.results.findings
-    }
-
-    /// Returns the offset that the first violation concerns, if its checker gave one.
-    pub(crate) const fn failed_offset(&self) -> Option<i64> {
-        self.results.failed_offset
+        &self.findings
     }
 
     pub(crate) const fn verdict(&mut self, name: &'static str, moment: Moment) -> Verdict<'_> {
-        self.results.verdict(name, moment)
+        self.findings.verdict(name, moment)
     }
 
     pub(crate) const fn model_mut(&mut self) -> &mut ReferenceModel {

@@ -257,7 +257,7 @@ mod tests {
                 partition: partition(),
                 file: FilePath::root(LogDirId(0)),
                 at: None,
-                reason: OfflineReason::Damaged,
+                reason: OfflineReason::Corrupt,
             });
             assert_eq!(bench.is_ok(), is_ok, "{path}");
         }

@@ -103,8 +103,7 @@ fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdic
                 let ends: Vec<_> = replicas
                     .map(|(node, replica)| (node + 1, replica.safe.written))
                     .collect();
-                verdict.note_offset(Some(offset));
-                verdict.unknown("acknowledged values are found by the drain",
+                verdict.unknown_at(Some(offset), "acknowledged values are found by the drain",
                     format!("{} could not be drained; offset {offset} is acknowledged, and (broker, log end) is {ends:?}", model.partition_table().partition(partition_ref)),
                 );
                 return;
@@ -173,7 +172,7 @@ mod tests {
                     partition: partition(),
                     file: FilePath::root(LogDirId(0)),
                     at: None,
-                    reason: OfflineReason::Damaged,
+                    reason: OfflineReason::Corrupt,
                 });
             }
             bench.judge();

@@ -8,7 +8,6 @@ use std::{collections::BTreeMap, fmt};
 use seedlog_core::event::Event;
 
 pub use self::dispatch::Checkers;
-#[doc(hidden)]
 pub use self::exchanges::twin_event;
 pub(crate) use self::{
     application::ApplicationCheckers,
@@ -263,6 +262,8 @@ pub struct Finding {
     pub guarantee: String,
     /// The observed behaviour.
     pub seen: String,
+    /// The offset of the record that it concerns, which the timeline then follows.
+    pub offset: Option<i64>,
 }
 
 impl fmt::Display for Finding {
@@ -284,21 +285,9 @@ pub struct Findings {
     pub allowed: BTreeMap<&'static str, u64>,
 }
 
-/// The findings of a run, and the offset that its first violation concerns. [`Finding`] is released, and cannot gain that field.
-#[derive(Debug, Default)]
-struct Results {
-    findings: Findings,
-    failed_offset: Option<i64>,
-}
-
-impl Results {
+impl Findings {
     const fn verdict(&mut self, checker: &'static str, moment: Moment) -> Verdict<'_> {
-        Verdict {
-            checker,
-            moment,
-            findings: &mut self.findings,
-            failed_offset: Some(&mut self.failed_offset),
-        }
+        Verdict::new(checker, moment, self)
     }
 }
 
@@ -308,8 +297,6 @@ pub struct Verdict<'a> {
     checker: &'static str,
     moment: Moment,
     findings: &'a mut Findings,
-    /// Receives the offset that the run's first violation concerns.
-    failed_offset: Option<&'a mut Option<i64>>,
 }
 
 impl<'a> Verdict<'a> {
@@ -319,33 +306,23 @@ impl<'a> Verdict<'a> {
             checker,
             moment,
             findings,
-            failed_offset: None,
         }
     }
 
     /// Reports a violation.
     pub fn fail(&mut self, guarantee: impl Into<String>, seen: impl Into<String>) {
-        let finding = self.finding(guarantee.into(), seen.into());
-        self.findings.failed.push(finding);
+        self.fail_at(None, guarantee, seen);
     }
 
-    /// Reports a violation that concerns the record at `offset`, which the timeline then follows.
+    /// Reports a violation that concerns the record at `offset`.
     pub fn fail_at(
         &mut self,
         offset: impl Into<Option<i64>>,
         guarantee: impl Into<String>,
         seen: impl Into<String>,
     ) {
-        self.note_offset(offset.into());
-        self.fail(guarantee, seen);
-    }
-
-    fn note_offset(&mut self, offset: Option<i64>) {
-        if self.findings.failed.is_empty()
-            && let Some(slot) = &mut self.failed_offset
-        {
-            **slot = offset;
-        }
+        let finding = self.finding(offset.into(), guarantee.into(), seen.into());
+        self.findings.failed.push(finding);
     }
 
     pub(crate) fn check(&mut self, result: Check) {
@@ -359,18 +336,22 @@ impl<'a> Verdict<'a> {
     }
 
     /// Reports under another name than the checker's own.
-    fn named(&mut self, checker: &'static str) -> Verdict<'_> {
-        Verdict {
-            checker,
-            moment: self.moment,
-            findings: self.findings,
-            failed_offset: self.failed_offset.as_deref_mut(),
-        }
+    const fn named(&mut self, checker: &'static str) -> Verdict<'_> {
+        self.findings.verdict(checker, self.moment)
     }
 
     /// The guarantee could not be checked and no fault explains why. This fails the run.
     pub fn unknown(&mut self, guarantee: impl Into<String>, seen: impl Into<String>) {
-        let finding = self.finding(guarantee.into(), seen.into());
+        self.unknown_at(None, guarantee, seen);
+    }
+
+    fn unknown_at(
+        &mut self,
+        offset: Option<i64>,
+        guarantee: impl Into<String>,
+        seen: impl Into<String>,
+    ) {
+        let finding = self.finding(offset, guarantee.into(), seen.into());
         if self.findings.unknown.len() < UNKNOWN_MAX
             && self.findings.unknown.last() != Some(&finding)
         {
@@ -393,13 +374,14 @@ impl<'a> Verdict<'a> {
         self.moment.at
     }
 
-    fn finding(&self, guarantee: String, seen: String) -> Finding {
+    fn finding(&self, offset: Option<i64>, guarantee: String, seen: String) -> Finding {
         Finding {
             checker: self.checker,
             at: self.moment.at,
             step: self.moment.step,
             guarantee,
             seen,
+            offset,
         }
     }
 }

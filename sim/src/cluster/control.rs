@@ -8,7 +8,7 @@ use super::{ClientId, Cluster, inject::Effect};
 use crate::{
     client::ClientInput,
     disk::Disk,
-    node::Release,
+    node::NodeFactory,
     plan::{Fault, node_index},
     run::{self, Watch},
     scenario::Scenario,
@@ -22,7 +22,6 @@ impl Cluster {
     }
 
     /// Takes the outputs and the deadline of a client that changed outside an input.
-    #[doc(hidden)]
     pub fn poll_client(&mut self, client: ClientId) {
         self.feed_client(client.0, ClientInput::Rest(0));
     }
@@ -53,18 +52,15 @@ impl Cluster {
         tally.effective += u64::from(is_effective);
     }
 
-    #[doc(hidden)]
     pub fn is_node_running(&self, node: usize) -> bool {
         self.hosts[node].is_running()
     }
 
-    #[doc(hidden)]
     pub fn start_node(&mut self, node: usize) {
         self.start(node);
     }
 
     /// No checker learns of a change that is made through this.
-    #[doc(hidden)]
     pub fn disk_mut(&mut self, node: usize) -> &mut Disk {
         &mut self.hosts[node].device.disk
     }
@@ -97,14 +93,13 @@ impl Cluster {
 
 impl Scenario {
     /// As [`Self::cluster`], for a test that has its own oracle.
-    #[doc(hidden)]
     #[must_use]
-    pub fn cluster_without_checkers(&self, seed: u64, release: &Release) -> Cluster {
+    pub fn cluster_without_checkers(&self, seed: u64, factory: &NodeFactory) -> Cluster {
         let watch = Watch {
             checkers: false,
             trace_lines: 0,
             ..Watch::default()
         };
-        run::start_cluster(self, seed, release, &watch)
+        run::start_cluster(self, seed, factory, &watch)
     }
 }

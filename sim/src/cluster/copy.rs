@@ -99,7 +99,7 @@ pub(super) fn on_disks(
     let seats = cluster.hosts.iter().enumerate().map(|(node, host)| {
         let mut seat = host.seat.clone();
         seat.is_late = is_late(node);
-        (seat, host.release.clone())
+        (seat, host.factory.clone())
     });
     let ids = cluster.hosts.iter().map(|it| it.seat.id).collect();
     let voters = (0..disks.len()).filter(|it| cluster.checkers.model().is_voter(*it));

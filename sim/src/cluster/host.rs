@@ -13,7 +13,7 @@ use crate::{
     clock::Clock,
     disk::{Corruption, Device},
     network::LinkId,
-    node::{Node, Release, Seat},
+    node::{Node, NodeFactory, Seat},
     plan::Glob,
     random::Stream,
     time::SimTime,
@@ -62,7 +62,7 @@ impl ConnectionGate {
 
 pub(super) struct Host {
     pub(super) seat: Seat,
-    pub(super) release: Release,
+    pub(super) factory: NodeFactory,
     pub(super) machine: Option<Box<dyn Node>>,
     pub(super) status: Status,
     pub(super) incarnation: u64,

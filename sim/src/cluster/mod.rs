@@ -13,7 +13,7 @@ use crate::{
     engine::Engine,
     model::clocks::{DEFAULT_TOLERANCE_MS, TOLERANCE},
     network::{Arrival, LinkId, LinkProfile, Network},
-    node::{Probe, Release, Seat},
+    node::{NodeFactory, Probe, Seat},
     plan::Plan,
     random::{Stream, Streams},
     time::SimTime,
@@ -121,7 +121,7 @@ pub struct Cluster {
 impl Cluster {
     fn new_host(
         index: usize,
-        (seat, release): (Seat, Release),
+        (seat, factory): (Seat, NodeFactory),
         streams: Streams,
         surroundings: &Surroundings,
     ) -> Host {
@@ -133,7 +133,7 @@ impl Cluster {
             clock: Clock::new(skew),
             stream: streams.numbered("node", number),
             seat,
-            release,
+            factory,
             machine: None,
             status: Status::Down,
             incarnation: 0,
@@ -164,7 +164,7 @@ impl Cluster {
     #[must_use]
     pub fn new(
         streams: Streams,
-        seats: Vec<(Seat, Release)>,
+        seats: Vec<(Seat, NodeFactory)>,
         surroundings: &Surroundings,
         checkers: Checkers,
         trace: Trace,
@@ -303,7 +303,7 @@ impl Cluster {
 
     /// Returns the checkers.
     #[must_use]
-    pub const fn jury(&self) -> &Checkers {
+    pub const fn checkers(&self) -> &Checkers {
         &self.checkers
     }
 

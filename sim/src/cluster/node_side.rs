@@ -42,14 +42,14 @@ impl Cluster {
             seed: host.stream.fill(),
         };
         let local = host.clock.read(now);
-        let (release, seat) = (host.release.clone(), host.seat.clone());
+        let (factory, seat) = (host.factory.clone(), host.seat.clone());
         host.status = Status::Starting;
         host.last_words = None;
         host.offline.clear();
         self.tally.starts += 1;
         self.tap_start(node);
         self.node_changed(node, NodeChange::Started);
-        match guard(|| release.start(&seat, identity, local)) {
+        match guard(|| factory.start(&seat, identity, local)) {
             Ok(machine) => {
                 self.hosts[node].machine = Some(machine);
                 self.drain(node, true);

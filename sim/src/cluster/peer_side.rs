@@ -146,7 +146,7 @@ mod tests {
         history::PartitionTable,
         model::ReferenceModel,
         network::{Ends, NetworkPath},
-        node::{Node, Probe, Release, Seat},
+        node::{Node, NodeFactory, Probe, Seat},
         plan::{Fault, LinkFault, Plan, PlannedFault, Trigger},
         random::Streams,
         trace::Trace,
@@ -275,7 +275,7 @@ mod tests {
         let seen = Rc::new(RefCell::new(Seen::default()));
         let elsewhere = elsewhere.map(str::to_owned);
         let shared = Rc::clone(&seen);
-        let release = Release::new("caller", move |seat, _, now| {
+        let factory = NodeFactory::new(move |seat, _, now| {
             let own = seat.id.0;
             let mut caller = Caller {
                 outputs: VecDeque::from([Effect::Event(Event::Ready)]),
@@ -311,7 +311,7 @@ mod tests {
             },
             is_late: false,
         };
-        let seats = vec![(seat(0), release.clone()), (seat(1), release)];
+        let seats = vec![(seat(0), factory.clone()), (seat(1), factory)];
         let checkers = Checkers::new(
             ReferenceModel::new(PartitionTable::new(Vec::new()), &[]),
             Vec::new(),

@@ -8,7 +8,6 @@ const JOURNAL_BLOCK: usize = 4096;
 
 /// Returns the bits to flip in a file, as `8 * position + bit`, grouped by batch, entry or line. Each unprotected field gets
 /// a low, a middle and a high bit, and checksummed bytes a sample. `None` for a file of an unknown kind.
-#[doc(hidden)]
 #[must_use]
 pub fn field_bits(path: &str, bytes: &[u8]) -> Option<Vec<Vec<usize>>> {
     let name = path.rsplit('/').next()?;

@@ -32,13 +32,11 @@ pub(super) struct Links {
 
 impl Disk {
     /// Sets how the disk misreports links from now on.
-    #[doc(hidden)]
     pub const fn set_link_faults(&mut self, faults: LinkFaults) {
         self.links.faults = faults;
     }
 
     /// Makes a hard link.
-    #[doc(hidden)]
     pub fn link(&mut self, from: &FilePath, to: &FilePath) -> Result<(), StorageFault> {
         self.step += 1;
         let source = self.tree.resolve(from).ok_or(NOT_FOUND)?;
@@ -59,7 +57,6 @@ impl Disk {
     }
 
     /// Returns the link count that the disk reports.
-    #[doc(hidden)]
     pub fn link_count(&self, path: &FilePath) -> Result<u64, StorageFault> {
         let id = self.tree.resolve(path).ok_or(NOT_FOUND)?;
         Ok(1 + self.reported_other_names(id))

@@ -36,7 +36,6 @@ pub use device::{Device, DeviceEvent, DiskFault, DiskTally, InFlight, Latency};
 pub use fields::field_bits;
 pub use file::Survival;
 pub use ledger::StoredBatch;
-#[doc(hidden)]
 pub use links::LinkFaults;
 pub use loss::Loss;
 pub use tree::InodeId;
@@ -256,14 +255,12 @@ impl Disk {
     }
 
     /// Performs an fsync that takes no time.
-    #[doc(hidden)]
     pub fn sync_at_once(&mut self, files: &[FileId], dirs: &[FilePath]) {
         let scope = self.sync_scope(files, dirs);
         self.sync(&scope, true);
     }
 
     /// Lets an operation other than a sync take effect.
-    #[doc(hidden)]
     pub fn apply(&mut self, op: &FileOp) -> Result<OpResult, StorageFault> {
         self.step += 1;
         match op {

@@ -25,7 +25,7 @@ use super::{
     world::{self, Problem, TEST_NAME, World},
 };
 use crate::{
-    broker::today,
+    broker::real_brokers,
     guard::guard,
     report::Report,
     run::{Watch, run_around},
@@ -131,36 +131,42 @@ fn simulate(
     let runtime = madsim::runtime::Runtime::with_seed_and_config(seed, madsim::Config::default());
     let scenario = test.simulation.build();
     let mut execution = Execution::default();
-    let mut report = run_around(&scenario, seed, &today(), &watch, |cluster, is_ready| {
-        let result = guard(|| {
-            let run = async {
-                let clock = VirtualClock::starting_at(cluster.now());
-                world::install(World::new(
-                    cluster,
-                    &scenario,
-                    clock.clone(),
-                    Faults::new(seed, only, test.simulation.long_fault_limit),
-                    watchdog.clone(),
-                ));
-                let limit = test.simulation.time_limit;
-                let main = move |client| -> LocalFuture<Result<(), String>> {
-                    Box::pin(run_body(Arc::clone(&test), client, is_ready))
+    let mut report = run_around(
+        &scenario,
+        seed,
+        &real_brokers(),
+        &watch,
+        |cluster, is_ready| {
+            let result = guard(|| {
+                let run = async {
+                    let clock = VirtualClock::starting_at(cluster.now());
+                    world::install(World::new(
+                        cluster,
+                        &scenario,
+                        clock.clone(),
+                        Faults::new(seed, only, test.simulation.long_fault_limit),
+                        watchdog.clone(),
+                    ));
+                    let limit = test.simulation.time_limit;
+                    let main = move |client| -> LocalFuture<Result<(), String>> {
+                        Box::pin(run_body(Arc::clone(&test), client, is_ready))
+                    };
+                    world::with(|world| world.add_process(TEST_NAME, Rc::new(main)));
+                    advance_until_over(&clock, limit, watchdog).await;
+                    // Lets madsim drop the killed tasks.
+                    sleep(Duration::from_millis(1)).await;
                 };
-                world::with(|world| world.add_process(TEST_NAME, Rc::new(main)));
-                advance_until_over(&clock, limit, watchdog).await;
-                // Lets madsim drop the killed tasks.
-                sleep(Duration::from_millis(1)).await;
-            };
-            with_seeded_select(seed, || runtime.block_on(run));
-        });
-        watchdog.progress().turn = None;
-        let mut world = world::take();
-        if let Err(message) = result {
-            world.fail(Problem::new(format!("a task {message}")));
-        }
-        (execution.problem, execution.faults) = (world.problem, world.faults.injected);
-        world.cluster
-    });
+                with_seeded_select(seed, || runtime.block_on(run));
+            });
+            watchdog.progress().turn = None;
+            let mut world = world::take();
+            if let Err(message) = result {
+                world.fail(Problem::new(format!("a task {message}")));
+            }
+            (execution.problem, execution.faults) = (world.problem, world.faults.injected);
+            world.cluster
+        },
+    );
     report.prints_trace = false;
     report.scenario = format!("seed {seed}, {} brokers", scenario.brokers);
     Execution {

@@ -323,7 +323,7 @@ impl Runtime for Simulated {
 
     fn check_deletion(&self, topic: &str) -> Result<(), Error> {
         world::with(|world| {
-            let partition_table = world.cluster.jury().model().partition_table();
+            let partition_table = world.cluster.checkers().model().partition_table();
             if partition_table.all().any(|partition_ref| {
                 partition_table.partition(partition_ref).topic.as_str() == topic
             }) {

@@ -216,7 +216,7 @@ impl World {
     }
 
     const fn has_failed(&self) -> bool {
-        !self.cluster.jury().findings().failed.is_empty()
+        !self.cluster.checkers().findings().failed.is_empty()
     }
 
     fn is_over(&self) -> bool {

@@ -20,7 +20,6 @@ const CONTENDED: [Capacity; 4] = [
 /// Shrinks some capacities and adds [`Audit::Crowd`], in two of three tiered seeds and one of five others. Call it last.
 ///
 /// It draws from a stream of its own and changes only the plan, so the other seeds run unchanged.
-#[doc(hidden)]
 #[must_use]
 pub fn with_small_capacities(mut scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("capacities");

@@ -10,7 +10,6 @@ use crate::{
 /// Adds topic recreation, reassignments and producer expiry to some of the seeds that had to do without.
 ///
 /// It draws from streams of its own and changes only the plan, so the other seeds and older capsules run unchanged.
-#[doc(hidden)]
 #[must_use]
 pub fn with_meetings(scenario: Scenario, seed: u64) -> Scenario {
     let streams = Streams::new(seed);

@@ -49,7 +49,6 @@ mod transactions;
 pub use crate::kind::{CLUSTER_KINDS, KINDS, Kind};
 pub use applications::with_applications;
 pub use audits::with_audits;
-#[doc(hidden)]
 pub use capacities::with_small_capacities;
 pub use cluster::cluster_swarm;
 pub use disasters::with_disasters;
@@ -59,15 +58,12 @@ pub use growth::with_growth;
 pub use journal::with_journal;
 pub use lasting::with_lasting_faults;
 pub use linking::{add_link, has_source_faults, with_link};
-#[doc(hidden)]
 pub use meetings::with_meetings;
 pub use operator_faults::{has_operator_faults, with_operator_faults};
 pub use rare_paths::with_rare_paths;
 pub use schemas::{has_schema_faults, with_schemas};
-#[doc(hidden)]
 pub use second_faults::{with_handovers, with_second_faults, with_unclean_elections};
 pub use segments::with_bad_segments;
-#[doc(hidden)]
 pub use settings::with_setting_changes;
 pub use share::with_share_group;
 pub use tiering::with_tiering;

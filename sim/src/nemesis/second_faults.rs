@@ -43,7 +43,6 @@ const REPORTS: &[&str] = &[
 
 /// Adds late requests and second faults, each to half of the seeds, and high offsets and epochs to a few. Lossy clusters get
 /// repeated unclean elections and a forced quorum. It changes only the plan.
-#[doc(hidden)]
 #[must_use]
 pub fn with_second_faults(mut scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("second-faults");
@@ -100,7 +99,6 @@ fn with_tiered_recovery(mut scenario: Scenario, stream: &mut Stream) -> Scenario
 }
 
 /// Moves the roles again and again, each time with a second fault or with late requests.
-#[doc(hidden)]
 #[must_use]
 pub fn with_handovers(mut scenario: Scenario, roles: &[Aim], stream: &mut Stream) -> Scenario {
     let (mut at, for_ms) = (stream.within(1_000..=3_000), scenario.safety_ms);
@@ -266,7 +264,6 @@ fn high_start(stream: &mut Stream) -> Fault {
 }
 
 /// Each round leaves a partition with a leader that lacks committed records. Between rounds its replicas may or may not catch up.
-#[doc(hidden)]
 #[must_use]
 pub fn with_unclean_elections(
     mut scenario: Scenario,

@@ -11,7 +11,6 @@ use crate::{
 /// the clients' guarantees to one in six. Call it last.
 ///
 /// It draws from a stream of its own and changes only the plan, so the other seeds run unchanged.
-#[doc(hidden)]
 #[must_use]
 pub fn with_setting_changes(mut scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("setting-changes");

@@ -16,7 +16,7 @@ const MEMORY_RETURN_MS: u64 = 60_000;
 
 /// Repeats each kind of audit in the plan.
 pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
-    if failed(cluster) || !cluster.jury().model().is_whole() {
+    if failed(cluster) || !cluster.checkers().model().is_whole() {
         return;
     }
     let audits: BTreeMap<_, _> = scenario.plan.audits().collect();
@@ -43,7 +43,7 @@ pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{broker::today, plan::Fault, run::Watch, scenario::FlushPolicy};
+    use crate::{broker::real_brokers, plan::Fault, run::Watch, scenario::FlushPolicy};
 
     #[test]
     fn an_audit_that_outlasts_its_time_limit_fails_the_run() {
@@ -61,7 +61,7 @@ mod tests {
                     },
                 );
             scenario.drain_ms = drain_ms;
-            let report = scenario.run_watched(1, &today(), &Watch::default());
+            let report = scenario.run_watched(1, &real_brokers(), &Watch::default());
             let [finding] = &report.findings.failed[..] else {
                 panic!("{report}");
             };

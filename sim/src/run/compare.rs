@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::{Watch, run};
-use crate::{engine::first_difference, node::Release, scenario::Scenario};
+use crate::{engine::first_difference, node::NodeFactory, scenario::Scenario};
 
 /// The first event by which two runs differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,14 +26,14 @@ impl fmt::Display for Difference {
 
 /// Runs a scenario twice and finds the first event by which the runs differ; `None` if they are equal.
 #[must_use]
-pub fn compare(scenario: &Scenario, seed: u64, release: &Release) -> Option<Difference> {
+pub fn compare(scenario: &Scenario, seed: u64, factory: &NodeFactory) -> Option<Difference> {
     let run = |describe| {
         let watch = Watch {
             journal: true,
             describe,
             ..Watch::default()
         };
-        run(scenario, seed, release, &watch)
+        run(scenario, seed, factory, &watch)
     };
     let journal = || run(None).journal.unwrap_or_default();
     let step = first_difference(&journal(), &journal())?;

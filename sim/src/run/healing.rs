@@ -47,7 +47,10 @@ pub(super) fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<Strin
 
 /// An operation that is under way outlasts the heal, so its stall must end before it. A disk that hangs for good stays so.
 fn finish_disk_stalls(cluster: &mut Cluster) {
-    let (model, limit) = (cluster.jury().model(), cluster.now().plus_millis(SETTLE_MS));
+    let (model, limit) = (
+        cluster.checkers().model(),
+        cluster.now().plus_millis(SETTLE_MS),
+    );
     let ends = (0..model.nodes()).filter_map(|node| model.health.of(node).disk.last_hung_until());
     if let Some(end) = ends
         .filter(|end| (cluster.now()..limit).contains(end))
@@ -64,7 +67,7 @@ fn calm(cluster: &mut Cluster, scenario: &Scenario) -> bool {
         it.all_ready() && (it.all_idle() || it.needs_lost_node())
     });
     if scenario.nodes() > 1 {
-        let model = cluster.jury().model();
+        let model = cluster.checkers().model();
         let is_hung = (0..model.nodes())
             .any(|node| model.health.of(node).disk.last_hung_until() > Some(cluster.now()));
         let limit = cluster
@@ -80,7 +83,7 @@ fn calm(cluster: &mut Cluster, scenario: &Scenario) -> bool {
 }
 
 pub(super) fn converge(cluster: &mut Cluster) {
-    let work = |it: &Cluster| check_converged(it.jury().model());
+    let work = |it: &Cluster| check_converged(it.checkers().model());
     if work(cluster).is_err() {
         wait(cluster, |it| work(it).is_ok(), work);
         // The brokers' file operations follow the last metadata change.
@@ -94,7 +97,7 @@ pub(super) fn settle_groups(cluster: &mut Cluster) {
     let deliveries = |it: &Cluster| kinds.map(|kind| it.activity().get(kind).copied());
     wait(
         cluster,
-        |it| it.jury().have_groups_settled(it.now()),
+        |it| it.checkers().have_groups_settled(it.now()),
         deliveries,
     );
 }
@@ -114,7 +117,7 @@ fn wait<T: PartialEq>(
 
 /// Whether faults beyond the budget keep a partition unavailable, so that its clients retry for ever.
 fn has_lost_a_partition(cluster: &Cluster) -> bool {
-    let model = cluster.jury().model();
+    let model = cluster.checkers().model();
     model
         .partition_table()
         .all()
@@ -124,7 +127,7 @@ fn has_lost_a_partition(cluster: &Cluster) -> bool {
 /// No orphan outlives a sweep.
 fn await_sweep(cluster: &mut Cluster) {
     let orphans = cluster.orphaned_objects();
-    if orphans.is_empty() || !cluster.all_ready() || !cluster.jury().model().is_whole() {
+    if orphans.is_empty() || !cluster.all_ready() || !cluster.checkers().model().is_whole() {
         return;
     }
     let first = |it: &Cluster| orphans.iter().find(|key| it.has_object(key));
@@ -144,8 +147,8 @@ fn await_sweep(cluster: &mut Cluster) {
 
 /// A lost object is uploaded again.
 fn await_repair(cluster: &mut Cluster) {
-    let lost = |it: &Cluster| it.jury().model().first_lost_remote_offset();
-    if lost(cluster).is_none() || !cluster.all_ready() || !cluster.jury().model().is_whole() {
+    let lost = |it: &Cluster| it.checkers().model().first_lost_remote_offset();
+    if lost(cluster).is_none() || !cluster.all_ready() || !cluster.checkers().model().is_whole() {
         return;
     }
     wait(cluster, |it| lost(it).is_none(), lost);
@@ -156,7 +159,7 @@ fn await_repair(cluster: &mut Cluster) {
     }
     if let Some((partition_ref, offset)) = lost(cluster).filter(|_| !failed(cluster)) {
         let partition = cluster
-            .jury()
+            .checkers()
             .model()
             .partition_table()
             .partition(partition_ref);

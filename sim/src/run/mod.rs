@@ -14,7 +14,7 @@ use crate::{
     group::Protocol,
     history::Acks,
     model::ReferenceModel,
-    node::Release,
+    node::NodeFactory,
     random::Streams,
     report::Report,
     scenario::{Producers, Scenario, SchemasTopic, schemas},
@@ -72,21 +72,21 @@ impl Watch {
     }
 }
 
-pub(crate) fn run(scenario: &Scenario, seed: u64, release: &Release, watch: &Watch) -> Report {
-    run_around(scenario, seed, release, watch, |cluster, _| cluster)
+pub(crate) fn run(scenario: &Scenario, seed: u64, factory: &NodeFactory, watch: &Watch) -> Report {
+    run_around(scenario, seed, factory, watch, |cluster, _| cluster)
 }
 
 /// Runs a scenario whose fault phase ends with `extension`, which receives whether the set-up succeeded.
 pub(crate) fn run_around(
     scenario: &Scenario,
     seed: u64,
-    release: &Release,
+    factory: &NodeFactory,
     watch: &Watch,
     extension: impl FnOnce(Cluster, bool) -> Cluster,
 ) -> Report {
     let (plan, scenario) = (scenario.plan.clone(), &scenario.limited());
     let streams = Scenario::streams(seed);
-    let mut cluster = build(scenario, streams, release, watch);
+    let mut cluster = build(scenario, streams, factory, watch);
     let targets = scenario.targets();
     let ready = set_up(&mut cluster, scenario, streams);
     let mut unfinished = (!ready).then(|| {
@@ -109,7 +109,7 @@ pub(crate) fn run_around(
             for _ in 0..SETTLING_ROUNDS {
                 settle_groups(&mut cluster);
                 converge(&mut cluster);
-                if cluster.jury().have_groups_settled(cluster.now()) {
+                if cluster.checkers().have_groups_settled(cluster.now()) {
                     break;
                 }
             }
@@ -140,7 +140,7 @@ pub(crate) fn run_around(
             cluster.run(cluster.now().plus_millis(AFTERMATH_MS), |_| false);
         }
     }
-    let report = close(scenario, (seed, release), cluster, extra, watch);
+    let report = close(scenario, (seed, factory), cluster, extra, watch);
     Report { plan, ..report }
 }
 
@@ -148,21 +148,21 @@ pub(crate) fn run_around(
 pub(crate) fn start_cluster(
     scenario: &Scenario,
     seed: u64,
-    release: &Release,
+    factory: &NodeFactory,
     watch: &Watch,
 ) -> Cluster {
     let streams = Scenario::streams(seed);
-    let mut cluster = build(scenario, streams, release, watch);
+    let mut cluster = build(scenario, streams, factory, watch);
     let ready = set_up(&mut cluster, scenario, streams);
     assert!(ready, "set-up did not end: {}", cluster.client_status());
     cluster.enter(Phase::Safety);
     cluster
 }
 
-fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch) -> Cluster {
+fn build(scenario: &Scenario, streams: Streams, factory: &NodeFactory, watch: &Watch) -> Cluster {
     // An earlier run on this thread may have ended without a report.
     capacities::take_filled();
-    let seats = scenario.seats(release);
+    let seats = scenario.seats(factory);
     let nodes = seats.iter().map(|(seat, _)| seat.id).collect();
     let mut model = ReferenceModel::new(scenario.partition_table(), &scenario.guarantees())
         .of_nodes(nodes, scenario.voters());
@@ -368,7 +368,7 @@ fn drain(
         readers.iter().all(|(partition_ref, reader)| {
             let offline = cluster.offline_replicas(partition_table.partition(*partition_ref));
             let guarantee = guarantees[partition_ref.0];
-            let model = cluster.jury().model();
+            let model = cluster.checkers().model();
             let can_go_on = model.can_go_on(model.partition_table().newest(*partition_ref));
             let is_lost = offline + guarantee.min_isr > guarantee.replication_factor || !can_go_on;
             cluster.is_idle(*reader) || is_lost
@@ -384,12 +384,12 @@ fn drain(
 
 fn close(
     scenario: &Scenario,
-    (seed, release): (u64, &Release),
+    (seed, factory): (u64, &NodeFactory),
     mut cluster: Cluster,
     extra: Findings,
     watch: &Watch,
 ) -> Report {
-    let mut findings = cluster.jury().findings().clone();
+    let mut findings = cluster.checkers().findings().clone();
     findings.failed.extend(extra.failed);
     let sealed = cluster.seal();
     let mut digest = Digest::new();
@@ -398,8 +398,8 @@ fn close(
         digest.bytes(finding.to_string().as_bytes());
     }
     let names = Names::new(
-        &scenario.seats(release),
-        cluster.jury().model().partition_table(),
+        &scenario.seats(factory),
+        cluster.checkers().model().partition_table(),
     );
     let shown = (watch.always_shown || !findings.failed.is_empty()).then(|| cluster.trace());
     let (trace, fault_lane) = shown
@@ -410,10 +410,9 @@ fn close(
             )
         })
         .unwrap_or_default();
-    let offset = cluster.jury().failed_offset();
     let timeline = shown
         .filter(|_| watch.trace_lines > 0)
-        .map(|trace| Timeline::new(trace, &names, findings.failed.first(), offset));
+        .map(|trace| Timeline::new(trace, &names, findings.failed.first()));
     Report {
         test: scenario.test.clone(),
         command: None,
@@ -439,7 +438,7 @@ fn close(
 }
 
 fn failed(cluster: &Cluster) -> bool {
-    !cluster.jury().findings().failed.is_empty()
+    !cluster.checkers().findings().failed.is_empty()
 }
 
 /// The time limit for reading partitions that have no guarantee left.

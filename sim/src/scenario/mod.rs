@@ -26,7 +26,7 @@ use crate::{
     cluster::{Cluster, Surroundings},
     history::{Acks, PartitionRef, PartitionTable},
     model::Guarantee,
-    node::Release,
+    node::NodeFactory,
     plan::{Fault, Plan, PlannedFault, Trigger, node_id, node_index},
     random::Streams,
     report::Report,
@@ -342,7 +342,6 @@ impl Scenario {
     }
 
     /// Follows a sample of the successful requests with a copy whose epoch, generation or member is stale.
-    #[doc(hidden)]
     #[must_use]
     pub const fn stale_twins(mut self) -> Self {
         self.sends_stale_twins = true;
@@ -350,7 +349,6 @@ impl Scenario {
     }
 
     /// Turns WriteAhead, MemoryReplay or StaleRequest off, to see what the other checkers find without it.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_check(mut self, name: Option<&str>) -> Self {
         self.omitted_check = name.map(str::to_owned);
@@ -359,14 +357,14 @@ impl Scenario {
 
     /// Runs the scenario with a seed.
     #[must_use]
-    pub fn run(&self, seed: u64, release: &Release) -> Report {
-        run::run(self, seed, release, &run::Watch::default())
+    pub fn run(&self, seed: u64, factory: &NodeFactory) -> Report {
+        run::run(self, seed, factory, &run::Watch::default())
     }
 
     /// Like [`Self::run`], with checking and tracing options.
     #[must_use]
-    pub fn run_watched(&self, seed: u64, release: &Release, watch: &run::Watch) -> Report {
-        run::run(self, seed, release, watch)
+    pub fn run_watched(&self, seed: u64, factory: &NodeFactory, watch: &run::Watch) -> Report {
+        run::run(self, seed, factory, watch)
     }
 
     /// Starts the nodes and creates the topics. The caller adds clients and faults, and drives the cluster.
@@ -375,8 +373,8 @@ impl Scenario {
     ///
     /// Panics if the cluster does not become ready.
     #[must_use]
-    pub fn cluster(&self, seed: u64, release: &Release) -> Cluster {
-        run::start_cluster(self, seed, release, &run::Watch::default())
+    pub fn cluster(&self, seed: u64, factory: &NodeFactory) -> Cluster {
+        run::start_cluster(self, seed, factory, &run::Watch::default())
     }
 
     /// Returns the partitions, as clients name them.

@@ -9,10 +9,10 @@ use seedlog_core::{
 };
 
 use super::{CLIENT_PORT, SASL_PORT, Scenario, host_name, node_id, quorum};
-use crate::node::{Release, Seat};
+use crate::node::{NodeFactory, Seat};
 
 impl Scenario {
-    pub(crate) fn seats(&self, release: &Release) -> Vec<(Seat, Release)> {
+    pub(crate) fn seats(&self, factory: &NodeFactory) -> Vec<(Seat, NodeFactory)> {
         // A duplicate node has its original's config, but its own address.
         let seat = |node, original, is_late| Seat {
             id: node_id(original),
@@ -34,7 +34,7 @@ impl Scenario {
         first
             .chain(late)
             .chain(controllers.map(|node| seat(node, node, false)))
-            .map(|seat| (seat, release.clone()))
+            .map(|seat| (seat, factory.clone()))
             .collect()
     }
 

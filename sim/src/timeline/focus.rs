@@ -32,7 +32,7 @@ pub(super) struct Focus {
 }
 
 impl Focus {
-    pub(super) fn of(finding: &Finding, offset: Option<i64>, names: &Names) -> Self {
+    pub(super) fn of(finding: &Finding, names: &Names) -> Self {
         let text = names.translate(&format!("{}; {}", finding.seen, finding.guarantee));
         let is_named = |node: &usize| {
             numbers_after::<i32>(&text, "broker ").any(|id| id == names.brokers[*node].0)
@@ -43,7 +43,7 @@ impl Focus {
         Self {
             nodes: (0..names.brokers.len()).filter(is_named).collect(),
             partition_ref,
-            offset,
+            offset: finding.offset,
             write,
             is_group,
             is_transaction: text.contains("transaction") || text.contains("read_committed"),

@@ -24,18 +24,13 @@ pub(crate) struct Timeline {
 
 impl Timeline {
     /// `offset` is the first one that the finding concerns.
-    pub(crate) fn new(
-        trace: &Trace,
-        names: &Names,
-        finding: Option<&Finding>,
-        offset: Option<i64>,
-    ) -> Self {
+    pub(crate) fn new(trace: &Trace, names: &Names, finding: Option<&Finding>) -> Self {
         let lines: Vec<_> = trace.lines().collect();
         let mut entries: Vec<_> = lines.iter().map(|line| Entry::of(line, names)).collect();
         demote_repeats(&mut entries);
         end_faults(&mut entries);
         let mut focus = finding
-            .map(|finding| Focus::of(finding, offset, names))
+            .map(|finding| Focus::of(finding, names))
             .unwrap_or_default();
         let replicas = trace.replicas().clone();
         if let Some(finding) = finding {

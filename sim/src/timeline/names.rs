@@ -6,7 +6,7 @@ use seedlog_core::{ids::NodeId, protocol::ErrorCode};
 
 use crate::{
     history::{PartitionRef, PartitionTable},
-    node::{Release, Seat},
+    node::{NodeFactory, Seat},
 };
 
 pub(super) const METADATA: &str = "__cluster_metadata-0";
@@ -20,7 +20,7 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    pub(crate) fn new(seats: &[(Seat, Release)], partition_table: &PartitionTable) -> Self {
+    pub(crate) fn new(seats: &[(Seat, NodeFactory)], partition_table: &PartitionTable) -> Self {
         Self {
             brokers: seats.iter().map(|(seat, _)| seat.id).collect(),
             partitions: (0..partition_table.len())

@@ -190,7 +190,6 @@ impl<'layers> Layers<'layers> {
     }
 
     /// Returns the value that applies; `None` if it is null, or if another release has stored an invalid one.
-    #[doc(hidden)]
     #[must_use]
     pub fn get<T: Value>(&self, setting: BrokerSetting<T>) -> Option<T> {
         setting.parse(self.raw_applied_text(setting.name())?)

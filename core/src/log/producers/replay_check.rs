@@ -57,7 +57,9 @@ impl Log {
             state.add("the set of open transactions", &table.unstable.open);
             for txn in aborted.ending_from(self.start()) {
                 let (id, marker) = (txn.producer_id, txn.last_offset);
-                let stored = batches.range((id, txn.first_offset)..(id, marker)).next();
+                let stored = batches
+                    .range((id, txn.first_offset.min(marker))..(id, marker))
+                    .next();
                 let in_snapshot = (txn.first_offset < from).then_some((id, txn.first_offset));
                 if let Some(first) = in_snapshot.or_else(|| stored.copied()) {
                     state.add(format_args!("the abort at offset {marker}"), first);

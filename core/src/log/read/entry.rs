@@ -170,7 +170,7 @@ impl Log {
             Next::GoOffline(Failure::Offline(
                 file,
                 _,
-                OfflineReason::CORRUPT | OfflineReason::Missing,
+                OfflineReason::Corrupt | OfflineReason::Missing,
             )) if self.integrity.survives_corrupt_reads => {
                 let (reader, mut src) = self.source(cx);
                 src.env

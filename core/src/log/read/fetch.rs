@@ -266,7 +266,7 @@ impl Reader {
                 self.fetch_after_rebuild(src, fetch)
             }
             WalkEnd::Stopped | WalkEnd::Corrupt => {
-                self.fail_fetch(src, fetch, cursor, OfflineReason::CORRUPT)
+                self.fail_fetch(src, fetch, cursor, OfflineReason::Corrupt)
             }
             WalkEnd::Short => self.fail_fetch(src, fetch, cursor, OfflineReason::Missing),
             WalkEnd::More(bytes_min) => {

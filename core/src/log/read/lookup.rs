@@ -321,7 +321,7 @@ impl Reader {
             WalkEnd::Short => self.fail_lookup(src, lookup, cursor, OfflineReason::Missing),
             WalkEnd::Corrupt if cursor.from_index => self.lookup_after_rebuild(src, lookup),
             WalkEnd::Corrupt | WalkEnd::Stopped => {
-                self.fail_lookup(src, lookup, cursor, OfflineReason::CORRUPT)
+                self.fail_lookup(src, lookup, cursor, OfflineReason::Corrupt)
             }
         }
     }

@@ -111,7 +111,7 @@ impl Reader {
             // Corruption in a segment that is about to be deleted is no reason to go offline.
             WalkEnd::Corrupt | WalkEnd::Stopped if job.is_scan => job.finish(src),
             WalkEnd::Corrupt | WalkEnd::Stopped => {
-                src.failure(base, job.cursor.at, OfflineReason::CORRUPT)
+                src.failure(base, job.cursor.at, OfflineReason::Corrupt)
             }
         }
     }

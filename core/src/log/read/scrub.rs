@@ -175,6 +175,6 @@ fn verify_chunk(
         WalkEnd::More(needed_bytes) => Ok(needed_bytes),
         WalkEnd::EndOfSegment => Ok(0),
         WalkEnd::Short => Err(OfflineReason::Missing),
-        WalkEnd::Stopped | WalkEnd::Corrupt => Err(OfflineReason::CORRUPT),
+        WalkEnd::Stopped | WalkEnd::Corrupt => Err(OfflineReason::Corrupt),
     }
 }

@@ -70,7 +70,7 @@ impl Recovery {
                 if self.hint.synced > 0 || expected == Uuid::METADATA_TOPIC =>
             {
                 let path = env.dir.join(partition_metadata::FILE_NAME);
-                return Err(Failure::Offline(path, None, OfflineReason::CORRUPT));
+                return Err(Failure::Offline(path, None, OfflineReason::Corrupt));
             }
             (found, Some(_)) => {
                 self.topic_id = found;

@@ -165,7 +165,7 @@ impl Recovery {
         for (at, found) in listed.iter().enumerate() {
             let path = || w.env.path(found.base, FileKind::Log);
             let size = i32::try_from(found.log)
-                .map_err(|_| Failure::Offline(path(), None, OfflineReason::CORRUPT))?
+                .map_err(|_| Failure::Offline(path(), None, OfflineReason::Corrupt))?
                 .cast_unsigned();
             if at == 8 && self.planted.has(Planted::FALSE_CORRUPTION) {
                 return Err(Failure::Corrupt(path(), 0));

@@ -301,11 +301,11 @@ impl Recovery {
                 self.check.report_wrong_epochs(w);
                 self.rebuild_epochs(w);
             }
-            ChunkEnd::Corrupt | ChunkEnd::WrongEpoch => self.end_scan(w, OfflineReason::CORRUPT)?,
+            ChunkEnd::Corrupt | ChunkEnd::WrongEpoch => self.end_scan(w, OfflineReason::Corrupt)?,
             ChunkEnd::Stop => {
                 self.recovery_point = self.recovery_point.min(self.end);
                 self.flushed = self.flushed.min(self.end);
-                self.end_scan(w, OfflineReason::CORRUPT)?;
+                self.end_scan(w, OfflineReason::Corrupt)?;
             }
         }
         Ok(())

@@ -391,7 +391,7 @@ fn flushed_offset_distinguishes_corruption_from_a_torn_tail() {
             _ => None,
         });
         let position = u64::try_from(at * size).unwrap();
-        let expected = (dir().join(name), Some(position), OfflineReason::CORRUPT);
+        let expected = (dir().join(name), Some(position), OfflineReason::Corrupt);
         assert_eq!(offline, Some(expected));
         assert_eq!(host.files()[name], corrupt, "the file is not truncated");
     }

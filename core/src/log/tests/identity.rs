@@ -64,7 +64,7 @@ fn mismatched_topic_id_with_a_flushed_offset_is_corruption() {
     let host = Host::opened(disk, small_config(), at_startup(hint, OTHER, 26));
     assert_eq!(foreign(&host), None);
     let offline = host.events.iter().any(|event| {
-        matches!(event, LogEvent::Offline { file, reason: OfflineReason::CORRUPT, .. }
+        matches!(event, LogEvent::Offline { file, reason: OfflineReason::Corrupt, .. }
             if file.name() == "partition.metadata")
     });
     assert!(offline, "{:?}", host.events);

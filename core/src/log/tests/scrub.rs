@@ -49,7 +49,7 @@ fn flipped_truncated_or_removed_segment_of_an_open_log_is_found() {
         let mut flipped = bytes.clone();
         *flipped.last_mut().unwrap() ^= 1;
         for (content, reason) in [
-            (Some(flipped), OfflineReason::CORRUPT),
+            (Some(flipped), OfflineReason::Corrupt),
             (
                 Some(bytes[..bytes.len() - 1].to_vec()),
                 OfflineReason::Missing,
@@ -63,7 +63,7 @@ fn flipped_truncated_or_removed_segment_of_an_open_log_is_found() {
             };
             assert_eq!((finding.file.name(), finding.reason), (&**name, reason));
             assert!(host.log.is_open());
-            if reason == OfflineReason::CORRUPT {
+            if reason == OfflineReason::Corrupt {
                 assert!(host.read_all().is_err(), "{name} is served unverified");
             }
         }

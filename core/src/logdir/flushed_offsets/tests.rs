@@ -73,7 +73,7 @@ fn line_is_64_bytes_of_text() {
 }
 
 #[test]
-fn numbers_of_every_length_keep_the_released_layout() {
+fn numbers_of_every_length_keep_the_stored_layout() {
     let powers = (0..19).map(|exponent| 10_i64.pow(exponent));
     let offsets = powers.flat_map(|power| [power - 1, power, -power]);
     for offset in offsets.chain([i64::MIN, i64::MAX]) {

@@ -68,7 +68,6 @@ impl RemoteBackup {
     }
 
     /// As [`Self::restore`], but leaves the copy to the caller. The same seed gives the same new cluster.
-    #[doc(hidden)]
     pub fn prepare(
         mut self,
         config: &BrokerConfig,

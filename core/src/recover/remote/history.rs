@@ -31,11 +31,9 @@ use crate::{
 const STEP_MAX: (usize, u64) = (256, 4 << 30);
 
 /// Takes the finished part of a task, and its whole.
-#[doc(hidden)]
 pub type Progress<'a> = &'a mut dyn FnMut(usize, usize);
 
 /// Uploaded offsets that the store no longer has.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub partition: TopicPartition,
@@ -55,7 +53,6 @@ impl fmt::Display for Gap {
 }
 
 /// The remote segments that a restore takes over.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct RemoteHistory {
     /// The cluster that should have the segments, and then those that it takes them from.

@@ -70,7 +70,6 @@ impl RemoteBackup {
     }
 
     /// As [`Self::read`], with its progress in partitions.
-    #[doc(hidden)]
     pub fn read_with_progress(
         cluster_id: Option<&str>,
         now: Timestamp,
@@ -143,14 +142,12 @@ impl RemoteBackup {
     }
 
     /// Returns whether the [`Self::report`] names a backup or a topic that is missing.
-    #[doc(hidden)]
     #[must_use]
     pub const fn has_problems(&self) -> bool {
         !self.history.problems.is_empty()
     }
 
     /// Lists every object, and returns what is missing. Its progress is in segments.
-    #[doc(hidden)]
     pub fn check(
         &self,
         perform: PerformAll<'_>,

@@ -149,8 +149,9 @@ impl<'a> Salvage<'a> {
         let name = ObjectName::index(&log, &segment);
         let listed = self
             .objects
-            .range(name.chunk(segment.base)..name)
-            .map(|it| *it.0);
+            .range(name.chunk(segment.base)..)
+            .map(|it| *it.0)
+            .take_while(|it| *it < name);
         let (mut blocks, mut end) = (Vec::new(), segment.base);
         for names in Vec::from_iter(listed.filter(|it| !it.is_index)).chunks(DOWNLOADS_MAX) {
             let chunks = read_all(perform, (&self.keys(names), BACKUP_RANGE.end), |at, it| {

@@ -35,7 +35,6 @@ impl ProducerState {
     };
 
     /// Returns a copy of a built batch with this producer state and a matching CRC.
-    #[doc(hidden)]
     pub fn stamp(self, batch: &[u8]) -> Bytes {
         let mut bytes = batch.to_vec();
         bytes[PRODUCER_ID_AT..][..8].copy_from_slice(&self.producer_id.to_be_bytes());
@@ -62,7 +61,6 @@ pub struct NewRecord<'a> {
 
 impl<'a> NewRecord<'a> {
     /// Makes a record without headers.
-    #[doc(hidden)]
     pub const fn new(timestamp: i64, key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> Self {
         Self {
             timestamp,

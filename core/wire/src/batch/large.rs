@@ -17,7 +17,6 @@ pub(super) const SMALL_BYTES_MAX: usize = 4 << 20;
 /// The result, and the request's decompressed bytes so far.
 type Validated = (Result<Batch, BatchError>, usize);
 
-#[doc(hidden)]
 pub struct LargeBatch {
     work: Pin<Box<dyn Future<Output = Validated> + Send + Sync>>,
     has_started: bool,
@@ -27,7 +26,6 @@ pub struct LargeBatch {
 impl UnwindSafe for LargeBatch {}
 impl RefUnwindSafe for LargeBatch {}
 
-#[doc(hidden)]
 impl LargeBatch {
     /// Returns whether it holds decompressed data.
     pub const fn has_started(&self) -> bool {
@@ -55,7 +53,6 @@ impl fmt::Debug for LargeBatch {
 
 impl Validator {
     /// Like [`Self::validate`], but returns a large batch for the caller to step through.
-    #[doc(hidden)]
     pub fn validate_small(
         &mut self,
         records: Option<&Bytes>,

@@ -11,7 +11,6 @@ const DECOMPRESSED_BYTES_MAX: usize = 1024;
 
 /// A commit or abort marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Marker {
     pub producer_id: i64,
     pub producer_epoch: i16,
@@ -19,7 +18,6 @@ pub struct Marker {
     pub is_commit: bool,
 }
 
-#[doc(hidden)]
 impl Marker {
     /// Returns `None` for any other batch, and for a marker that compaction has emptied.
     pub fn read(header: BatchHeader<'_>, body: &[u8]) -> Option<Self> {

@@ -44,7 +44,6 @@
 mod builder;
 mod codec;
 pub mod control;
-#[doc(hidden)]
 pub mod crc;
 mod error;
 mod header;
@@ -59,7 +58,6 @@ mod retain;
 mod scan;
 mod stored;
 mod validate;
-#[doc(hidden)]
 pub mod varint;
 
 #[cfg(test)]
@@ -77,12 +75,9 @@ pub use header::{
     NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, TimestampType,
     increment_sequence,
 };
-#[doc(hidden)]
 pub use large::LargeBatch;
 pub use lookup::{TimestampOffset, first_at_or_after, max_timestamp};
-#[doc(hidden)]
 pub use marker::Marker;
-#[doc(hidden)]
 pub use prevalidated::Prevalidated;
 pub use recompress::{RecompressError, recompress};
 pub use record::{Headers, OpenError, Record, RecordFault, RecordHeader, RecordIter, Records};

@@ -15,7 +15,6 @@ use super::{
 
 /// A batch that is well formed and needs no re-encoding.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Prevalidated {
     batch: Batch,
     codec: CompressionType,
@@ -27,7 +26,6 @@ pub struct Prevalidated {
 
 impl Validator {
     /// Returns `None` for anything but a flawless batch. Takes the decompressed size out of `budget` either way.
-    #[doc(hidden)]
     pub fn prevalidate(&mut self, records: &Bytes, budget: &mut usize) -> Option<Prevalidated> {
         let rules = ProduceRules {
             max_message_bytes: usize::MAX,
@@ -82,7 +80,6 @@ fn summarize(
     })
 }
 
-#[doc(hidden)]
 impl Prevalidated {
     /// Returns what [`Validator::validate`] would, if that is this batch. Otherwise the caller must validate in full.
     pub fn accept(

@@ -18,7 +18,6 @@ impl Batch {
     /// Returns the batch with only `records`, in its own codec; `None` if there are none or they cannot be encoded.
     ///
     /// A delete horizon takes the place of the base timestamp (KIP-534).
-    #[doc(hidden)]
     pub fn retaining<'r>(
         header: BatchHeader<'_>,
         records: impl Iterator<Item = Record<'r>>,
@@ -60,7 +59,6 @@ impl Batch {
     }
 
     /// Returns the batch without records. It has no timestamps either, so a lookup by time never stops at it.
-    #[doc(hidden)]
     pub fn emptied(header: BatchHeader<'_>, keeps_producer: bool) -> Self {
         let attributes = Attributes::with_codec(CompressionType::None)
             .with_transactional(keeps_producer && header.attributes().is_transactional());
@@ -80,7 +78,6 @@ impl Batch {
     }
 
     /// Returns an empty batch over `offsets`, in the leader epoch of `header`; `None` if no batch can span them.
-    #[doc(hidden)]
     pub fn filler(header: BatchHeader<'_>, offsets: Range<Offset>) -> Option<Self> {
         let delta = i32::try_from(offsets.end - offsets.start - 1)
             .ok()

@@ -82,7 +82,6 @@ pub(super) fn find_coordinator_of<T>(
     })
 }
 
-#[doc(hidden)]
 pub fn coordinator(response: &FindCoordinatorResponseData) -> Result<(NodeId, Address), ApiError> {
     check(response.error_code, response.error_message.as_ref())?;
     let (id, host, port) = match response.coordinators.first() {
@@ -153,7 +152,6 @@ pub(super) fn commit_results(
 }
 
 /// Builds a member's request for the stable offsets of its `partitions`, or with `None` a request for all offsets.
-#[doc(hidden)]
 pub fn fetch_offsets(
     version: i16,
     group: &str,

@@ -7,7 +7,6 @@
 //! panic.
 
 mod admin;
-#[doc(hidden)]
 pub mod backoff;
 mod boundary;
 mod channel;
@@ -24,7 +23,6 @@ mod offsets;
 mod producer;
 mod refresh;
 mod request;
-#[doc(hidden)]
 pub mod source;
 mod transactional;
 

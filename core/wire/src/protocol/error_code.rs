@@ -204,6 +204,9 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131 "STREAMS_INVALID_TOPOLOGY_EPOCH" false,
     StreamsTopologyFenced = 132 "STREAMS_TOPOLOGY_FENCED" false,
     ShareSessionLimitReached = 133 "SHARE_SESSION_LIMIT_REACHED" true,
+    GroupDeletionFailed = 134 "GROUP_DELETION_FAILED" false,
+    StreamsTopologyDescriptionUpdateFailed = 135 "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED" false,
+    ControllerIdNotRegistered = 136 "CONTROLLER_ID_NOT_REGISTERED" false,
 }
 
 #[cfg(test)]
@@ -213,11 +216,11 @@ mod tests {
     #[test]
     fn codes_are_complete_and_named_as_in_kafka() {
         let codes: Vec<i16> = ErrorCode::ALL.iter().map(|error| error.code()).collect();
-        assert_eq!(codes, (-1..=133).collect::<Vec<i16>>());
+        assert_eq!(codes, (-1..=136).collect::<Vec<i16>>());
         for error in ErrorCode::ALL {
             assert_eq!(ErrorCode::from_code(error.code()), Some(*error));
         }
-        assert_eq!(ErrorCode::from_code(134), None);
+        assert_eq!(ErrorCode::from_code(137), None);
         assert_eq!(
             ErrorCode::NotLeaderOrFollower.to_string(),
             "NOT_LEADER_OR_FOLLOWER"

@@ -170,7 +170,6 @@ pub fn encode_fetch_response(
 }
 
 /// Like [`encode_fetch_response`], with the quorum leader's time.
-#[doc(hidden)]
 pub fn encode_with_time(
     version: i16,
     correlation_id: i32,

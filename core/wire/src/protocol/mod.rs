@@ -28,11 +28,9 @@ mod client;
 pub mod consumer;
 mod endpoint;
 mod error_code;
-#[doc(hidden)]
 pub mod extended;
 mod fault;
 mod fetch_request;
-#[doc(hidden)]
 pub mod fetch_response;
 mod frame;
 mod gate;
@@ -40,7 +38,6 @@ mod header;
 pub mod health;
 pub mod messages;
 mod predicates;
-#[doc(hidden)]
 pub mod private;
 mod produce_request;
 mod produce_response;
@@ -49,11 +46,9 @@ mod request;
 mod response;
 mod small_array;
 // Not a stable interface: tests generate requests from it.
-#[doc(hidden)]
 pub mod schema;
 mod schemas;
 mod sink;
-#[doc(hidden)]
 pub mod source_fetch;
 mod table;
 #[cfg(test)]
@@ -89,11 +84,9 @@ pub use self::{
     small_array::SmallArray,
 };
 
-#[doc(hidden)]
 pub use self::extended::HasTopicId;
 
 /// Copies a string into a message field.
-#[doc(hidden)]
 pub fn text(value: &str) -> KafkaString {
     KafkaString::from(value.to_owned())
 }

@@ -51,7 +51,6 @@ macro_rules! bodies {
                 }
             }
 
-            #[doc(hidden)]
             pub const fn set_throttle_time(&mut self, millis: i32) {
                 match self {
                     Self::Produce(body) => body.throttle_time_ms = millis,

@@ -89,8 +89,8 @@ fn each_name_selects_its_own_fault_alone() {
 }
 
 #[test]
-fn a_released_name_means_the_cell_that_suits_the_application() {
-    let released = "kill-before-output,kill-before-commit,drop-commit-response,zombie,restart";
+fn a_general_name_means_the_cell_that_suits_the_application() {
+    let names = "kill-before-output,kill-before-commit,drop-commit-response,zombie,restart";
     for (app, expected) in [
         (
             copier(),
@@ -105,10 +105,7 @@ fn a_released_name_means_the_cell_that_suits_the_application() {
             "kill-before:Produce kill-after:EndTxn lose-response:EndTxn zombie:TxnOffsetCommit restart:Produce",
         ),
     ] {
-        assert_eq!(
-            cells(&app, &format!("--only {released}")).join(" "),
-            expected
-        );
+        assert_eq!(cells(&app, &format!("--only {names}")).join(" "), expected);
         let usual = cells(&app, "");
         assert!(
             expected

@@ -90,7 +90,8 @@ impl Follower {
             self.consumers.clear();
             self.groups.clear();
         }
-        let Some(now) = now.filter(|it| it.state == PartitionState::Open && !it.is_cutting) else {
+        let Some(now) = now.filter(|it| it.state == PartitionState::Open && !it.is_truncating)
+        else {
             return;
         };
         let offset = self.offset;

@@ -136,7 +136,6 @@ async fn read(
     }
 }
 
-#[doc(hidden)]
 pub async fn read_frame(transport: &Transport, frame_bytes_max: usize) -> io::Result<Bytes> {
     let mut prefix = [0; FRAME_PREFIX_BYTES];
     let mut missing = &mut prefix[..];

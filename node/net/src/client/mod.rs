@@ -26,7 +26,6 @@ use self::connection::{Connection, ConnectionEvent};
 pub use self::runtime::{connect, connect_with};
 pub use self::security::{ClientSecurity, SecurityError};
 pub use self::unsent::Unsent;
-#[doc(hidden)]
 pub use self::{connection::read_frame, transport::Transport};
 use crate::{
     Clock,

@@ -16,7 +16,6 @@ use crate::{
     tls::{Connector, Tls},
 };
 
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "it holds session keys")]
 pub struct Transport {
     socket: TcpStream,
@@ -25,7 +24,6 @@ pub struct Transport {
 }
 
 impl Transport {
-    #[doc(hidden)]
     pub async fn connect(to: &Address, tls: Option<Connector>) -> io::Result<Self> {
         let socket = resolver::connect(&to.host, to.port).await?;
         let tls = match tls {
@@ -35,7 +33,6 @@ impl Transport {
         Ok(Self { socket, tls })
     }
 
-    #[doc(hidden)]
     pub fn into_parts(self) -> (TcpStream, Option<Box<Tls>>) {
         (
             self.socket,
@@ -45,7 +42,6 @@ impl Transport {
     }
 
     /// Reads at least one byte.
-    #[doc(hidden)]
     pub async fn read(&self, target: &mut impl BufMut) -> io::Result<()> {
         let count = match &self.tls {
             Some(tls) => {
@@ -63,7 +59,6 @@ impl Transport {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub async fn write(&self, bytes: &[u8]) -> io::Result<usize> {
         let write = || match &self.tls {
             Some(tls) => lock(tls).write(&self.socket, &[IoSlice::new(bytes)]),

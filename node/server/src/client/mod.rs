@@ -1,7 +1,6 @@
 //! Kafka clients on tokio. Applications start at [`connect`]; [`Driver`] runs one of the core's client machines on real sockets.
 
 mod link_files;
-#[doc(hidden)]
 pub mod schemas;
 
 #[doc(inline)]

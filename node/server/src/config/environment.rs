@@ -76,7 +76,6 @@ fn setting_name(variable: &str) -> String {
 
 impl NodeConfig {
     /// Rejects variables that enable a security setting which the file omits, since a file replaces the environment.
-    #[doc(hidden)]
     pub fn check_ignored_variables(self) -> Result<Self, SettingsError> {
         let mut problems = Problems::default();
         for (variable, value) in variables() {

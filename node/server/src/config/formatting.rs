@@ -50,7 +50,6 @@ impl NodeConfig {
     ///
     /// # Errors
     /// If `log.dirs` is not set, unless the default directory is in use already.
-    #[doc(hidden)]
     pub fn require_format(mut self) -> Result<Self, SettingsError> {
         let names = [broker_keys::LOG_DIRS.name(), broker_keys::LOG_DIR.name()];
         let is_named = names.iter().any(|it| self.properties.contains_key(*it));
@@ -70,7 +69,6 @@ impl NodeConfig {
     }
 
     /// Returns whether this is a controller without a cluster, and if so, whether it is formatted.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_formatted_while_new(&self) -> Option<bool> {
         let is_controller = self.listeners.iter().any(ListenerConfig::is_controller);
@@ -79,7 +77,6 @@ impl NodeConfig {
     }
 
     /// Returns the id that a new cluster would get, unless that is random.
-    #[doc(hidden)]
     #[must_use]
     pub fn chosen_cluster_id(&self) -> Option<&str> {
         let chosen = self.properties.get(CHOSEN).map(String::as_str);

@@ -53,18 +53,13 @@ mod sources;
 mod tiering;
 mod unsupported;
 
-#[doc(hidden)]
 pub use environment::ignored_variables;
-#[doc(hidden)]
 pub use formatting::{Format, identity};
-#[doc(hidden)]
 pub use jaas_file::add_client_entry;
-#[doc(hidden)]
 pub use listeners::split_host_port;
 pub use listeners::{BindError, ListenerConfig};
 pub use providers::{resolve_all_placeholders, resolve_client_placeholders};
 use quorum::Roles;
-#[doc(hidden)]
 pub use seedlog_net::text_file::read_text;
 
 /// The settings whose defaults need several brokers.
@@ -304,7 +299,6 @@ impl NodeConfig {
     }
 
     /// Sets the voters, for a quorum whose addresses are known only after all nodes have bound their sockets.
-    #[doc(hidden)]
     pub fn join_quorum(&mut self, voters: &[Voter]) {
         let list: Vec<String> = voters
             .iter()

@@ -14,7 +14,6 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 ///
 /// # Errors
 /// If a declared provider cannot resolve one.
-#[doc(hidden)]
 pub fn resolve_client_placeholders(properties: &mut OverrideMap) -> Result<(), String> {
     let is_relevant = |name: &str| {
         [
@@ -40,7 +39,6 @@ pub fn resolve_client_placeholders(properties: &mut OverrideMap) -> Result<(), S
 ///
 /// # Errors
 /// If a declared provider cannot resolve one.
-#[doc(hidden)]
 pub fn resolve_all_placeholders(properties: &mut OverrideMap) -> Result<(), String> {
     let mut problems = Problems::default();
     resolve(properties, &mut problems, &mut Vec::new());

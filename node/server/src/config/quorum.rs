@@ -151,7 +151,6 @@ pub(super) fn initial_voter(
 
 impl NodeConfig {
     /// Resolves the first bootstrap server again. Blocks.
-    #[doc(hidden)]
     pub fn is_first_server(&self) -> bool {
         let servers = self
             .properties

@@ -59,7 +59,6 @@ impl NodeConfig {
     }
 
     /// Reads a file that is mounted into the image, then `KAFKA_*` variables, then overrides.
-    #[doc(hidden)]
     pub fn from_environment(overrides: &[String]) -> Result<Self, SettingsError> {
         let (mut problems, mut notes) = (Problems::default(), Vec::new());
         let image = Image::current();

@@ -23,16 +23,13 @@ mod creator;
 mod descriptors;
 mod directories;
 mod fault;
-#[doc(hidden)]
 pub mod file_system;
-#[doc(hidden)]
 pub mod imported;
 mod journal;
 mod lock;
 mod order;
 mod pending;
 mod pool;
-#[doc(hidden)]
 pub mod private;
 mod queue;
 mod range;
@@ -47,7 +44,6 @@ mod tracked_paths;
 mod unsharing;
 mod workers;
 
-#[doc(hidden)]
 pub use fault::fault;
 pub use lock::LogDirError;
 pub(crate) use lock::{access_remedy, ignores_case};
@@ -61,7 +57,6 @@ pub(crate) use {
 };
 
 use crate::shard::Buffers;
-#[doc(hidden)]
 pub use lock::DirLock;
 use pending::{PendingWrites, WAITING_BYTES_MAX, write_all};
 use reading::TurnReads;

@@ -9,7 +9,6 @@ use seedlog_core::{event::Event, ids::NodeId};
 
 pub(crate) use self::setup::without_crate_suffix;
 pub use self::setup::{end_on_panic, start};
-#[doc(hidden)]
 pub use self::{
     escape::{escaped, is_unprintable},
     setup::start_with_clock,

@@ -1,7 +1,6 @@
 //! Records a broker's calls for `seedlog replay`. [`seedlog_core::recording`] has the format.
 
 mod files;
-#[doc(hidden)]
 pub mod panics;
 mod writer;
 
@@ -17,7 +16,6 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 
-#[doc(hidden)]
 pub use self::files::BUILD_ID;
 use self::{files::Settings, writer::Recorder};
 use crate::{machine::Machine, oidc::KeySet};
@@ -70,7 +68,6 @@ impl RecordedBroker {
 }
 
 /// Makes a call, for both a running node and a replay.
-#[doc(hidden)]
 pub fn apply(broker: &mut Broker, now: Now, mut call: Call) {
     // A recording keeps an issuer's keys as text, and the core cannot parse that.
     if let Call::TokenKeys {

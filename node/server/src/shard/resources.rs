@@ -65,7 +65,6 @@ impl ShardResources {
     }
 
     /// Moves every connection to an I/O thread, for tests.
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_eager_handoff(mut self) -> Self {
         self.threads = ThreadSettings {

@@ -21,7 +21,7 @@ use self::{
     ownership::Ownership, progress::Progress, schemas::Registry, share::ShareGroup,
     transactions::Transactions,
 };
-use super::{Cause, Moment, Results, Verdict, Violation, log_bounds::is_deposed};
+use super::{Cause, Findings, Moment, Verdict, Violation, log_bounds::is_deposed};
 use crate::{
     application::{GroupObservation, Observation},
     history::PartitionRef,
@@ -55,12 +55,12 @@ struct GroupCheckers {
 pub(super) struct Context<'a> {
     pub(super) model: &'a ReferenceModel,
     pub(super) moment: Moment,
-    pub(super) results: &'a mut Results,
+    pub(super) findings: &'a mut Findings,
 }
 
 impl Context<'_> {
     const fn verdict(&mut self, checker: &'static str) -> Verdict<'_> {
-        self.results.verdict(checker, self.moment)
+        self.findings.verdict(checker, self.moment)
     }
 }
 

@@ -16,7 +16,7 @@ const P: PartitionRef = PartitionRef(0);
 struct History {
     model: ReferenceModel,
     checkers: ApplicationCheckers,
-    results: Results,
+    findings: Findings,
     now: SimTime,
 }
 
@@ -30,7 +30,7 @@ impl History {
         Self {
             model,
             checkers: ApplicationCheckers::new(vec![("g".to_owned(), P); groups]),
-            results: Results::default(),
+            findings: Findings::default(),
             now: SimTime::START,
         }
     }
@@ -45,7 +45,7 @@ impl History {
             &mut Context {
                 model: &self.model,
                 moment,
-                results: &mut self.results,
+                findings: &mut self.findings,
             },
         );
         self.now = self.now.plus_millis(1);
@@ -200,11 +200,7 @@ impl History {
     }
 
     fn failed(&mut self) -> Option<&'static str> {
-        self.results
-            .findings
-            .failed
-            .pop()
-            .map(|finding| finding.checker)
+        self.findings.failed.pop().map(|finding| finding.checker)
     }
 
     fn judge(&mut self) -> Option<&'static str> {

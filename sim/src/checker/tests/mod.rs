@@ -466,7 +466,7 @@ fn restart_without_leader<C: Checker>(bench: &mut Bench<C>, node: usize, end: i6
 #[test]
 fn holder_with_an_io_error_may_be_awaited_but_not_a_corrupt_one() {
     let io_error = OfflineReason::Fault(StorageFault::new(FaultKind::Io));
-    for reason in [io_error, OfflineReason::Damaged] {
+    for reason in [io_error, OfflineReason::Corrupt] {
         let mut bench = acknowledged(Availability::default(), policy(false, 2), ALL);
         (0..3).for_each(|node| restart_without_leader(&mut bench, node, 10));
         bench.event(Event::PartitionOffline {

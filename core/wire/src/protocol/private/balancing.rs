@@ -52,7 +52,6 @@ impl BalanceCommand {
     }
 
     /// Returns `None` for an ordinary reassignment request.
-    #[doc(hidden)]
     pub fn from_request(
         request: &AlterPartitionReassignmentsRequestData,
     ) -> Option<Result<Self, &'static str>> {
@@ -117,7 +116,6 @@ pub struct PlannedMove {
 }
 
 impl PlannedMove {
-    #[doc(hidden)]
     #[must_use]
     pub const fn new(partition: TopicPartition, from: Vec<NodeId>, to: Vec<NodeId>) -> Self {
         Self {
@@ -154,7 +152,6 @@ impl BalanceReport {
     /// The most moves that a report lists.
     pub const MOVES_MAX: usize = 10_000;
 
-    #[doc(hidden)]
     pub fn to_response(&self) -> AlterPartitionReassignmentsResponseData {
         AlterPartitionReassignmentsResponseData::default().with_payload(self)
     }

@@ -156,7 +156,6 @@ pub struct Condition {
 }
 
 impl Condition {
-    #[doc(hidden)]
     pub const fn new(kind: ConditionKind, message: String) -> Self {
         Self { kind, message }
     }
@@ -218,7 +217,6 @@ pub struct HealthReport {
     /// The conditions of all nodes.
     pub conditions: Vec<Condition>,
     /// From a field of its own; `None` if the controller runs Kafka.
-    #[doc(hidden)]
     pub releases: Option<ReleaseReport>,
 }
 

@@ -109,7 +109,6 @@ impl RegistryClient {
     }
 
     /// Returns `None` if the registry does not know the GUID.
-    #[doc(hidden)]
     pub fn by_guid(&self, guid: Guid) -> Result<Option<Definition>> {
         self.find(&format!("/schemas/guids/{guid}"))
     }

@@ -4,7 +4,7 @@ use seedlog_core::{ids::Epoch, protocol::ErrorCode};
 
 use super::history::{Delivery, History};
 use crate::{
-    share::AcknowledgeType::{self, Accept, Reject, Release, Renew},
+    share::AcknowledgeType::{self, Accept, NodeFactory, Reject, Renew},
     time::SimTime,
 };
 
@@ -58,7 +58,7 @@ fn record_is_delivered_until_it_is_complete_or_at_its_limit() {
     for steps in [
         &[][..],
         &[first],
-        &[first, Send(0, 20, Release, 0)],
+        &[first, Send(0, 20, NodeFactory, 0)],
         &[first, Send(0, 5_000, Accept, DECLINED)],
         &[first, LostFetch],
         &[LostFetch, LostFetch, Fetch(0, 20_000, 0, 1)],

@@ -204,15 +204,15 @@ impl Member {
 
     /// Some records get no acknowledgement, so their locks expire.
     fn decide(&mut self, held: &[Held]) -> Vec<Acknowledgement> {
-        use AcknowledgeType::{Accept, Reject, Release};
+        use AcknowledgeType::{Accept, NodeFactory, Reject};
         let mut decided: Vec<Acknowledgement> = Vec::new();
         let is_mixed = self.one_in(5);
         for (partition_ref, offsets) in held {
             for offset in offsets.clone() {
                 let kind = match is_mixed.then(|| self.brokers.stream.below(60)) {
-                    _ if self.is_unreliable && offset % POISON == 0 => Release,
+                    _ if self.is_unreliable && offset % POISON == 0 => NodeFactory,
                     Some(0) => continue,
-                    Some(1 | 2) => Release,
+                    Some(1 | 2) => NodeFactory,
                     Some(3) => Reject,
                     _ => Accept,
                 };
