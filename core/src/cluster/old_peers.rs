@@ -2,8 +2,9 @@
 //!
 //! | this node | the old node | result |
 //! | --- | --- | --- |
-//! | follows | is the first leader that it meets | this node exits, and the old cluster goes on |
+//! | follows | is the first leader that it meets | this node exits |
 //! | leads | fetches the metadata log, or registers | the request is rejected, and a condition names the node |
+//! | leads | is still registered, and sends a heartbeat | it is fenced |
 //!
 //! A leader never exits, or one forgotten node could stop a whole cluster. From [`PEER_LEVEL_MIN`] on none of this is needed: an old
 //! node exits when it reads the level.
@@ -143,6 +144,7 @@ impl Cluster {
 
 fn too_old(node: NodeId) -> String {
     format!(
-        "node {node} runs a release before {PREVIOUS_RELEASE}, which cannot run beside this one; upgrade the cluster to          {PREVIOUS_RELEASE} first, or stop every node and start them all with this release"
+        "node {node} runs a release before {PREVIOUS_RELEASE}, which cannot run beside this one; upgrade the cluster to \
+         {PREVIOUS_RELEASE} first, or stop every node and start them all with this release"
     )
 }

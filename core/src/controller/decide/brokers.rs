@@ -14,32 +14,33 @@ use std::collections::BTreeSet;
 use super::{ApiError, Decision, sweep::Sweep};
 use crate::{
     controller::{
+        features::{PEER_LEVEL_MIN, supported_levels},
         image::{BrokerImage, MetadataImage},
         messages::{
             BrokerHeartbeatRequestData, BrokerHeartbeatResponseData, ErrorCode, from_wire_uuid,
         },
-        records::{BrokerRegistrationChangeV1, Record},
+        records::{BrokerRegistrationChangeV1, METADATA_VERSION, Record},
     },
     ids::{NodeId, Uuid},
 };
 
 /// The controller's soft state about a broker. It is not replicated, so a new controller starts without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BrokerSession {
+pub(crate) struct BrokerSession {
     /// Whether the session has not expired.
-    pub is_valid: bool,
+    pub(crate) is_valid: bool,
     /// All other active brokers have read the records of this broker's controlled shutdown.
-    pub shutdown_seen: bool,
+    pub(crate) shutdown_seen: bool,
 }
 
 /// The result of a heartbeat, and the partition changes that must follow.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
-pub struct HeartbeatDecision {
+pub(crate) struct HeartbeatDecision {
     /// The records about the broker itself, and the response.
-    pub decision: Decision<BrokerHeartbeatResponseData>,
+    pub(crate) decision: Decision<BrokerHeartbeatResponseData>,
     /// The partition sweep to run next.
-    pub sweep: Option<Sweep>,
+    pub(crate) sweep: Option<Sweep>,
 }
 
 /// Returns a registered broker if it is registered with that epoch.
@@ -79,7 +80,7 @@ pub(super) fn registration_change(
 ///
 /// # Errors
 /// If the broker is not registered with that epoch.
-pub fn broker_heartbeat(
+pub(crate) fn broker_heartbeat(
     image: &MetadataImage,
     request: &BrokerHeartbeatRequestData,
     session: BrokerSession,
@@ -162,6 +163,14 @@ fn next_state(
     caught_up: bool,
     session: BrokerSession,
 ) -> BrokerState {
+    // A broker that was left running through an upgrade keeps its registration, but gets no metadata.
+    if (1..PEER_LEVEL_MIN).contains(supported_levels(&broker.features, METADATA_VERSION).end()) {
+        return match request.want_shut_down {
+            true => BrokerState::MayStop,
+            false => BrokerState::Fenced,
+        };
+    }
+
     let is_in_sync = || image.partitions_in_sync_with(broker.id).next().is_some();
     if broker.fenced {
         return match (request.want_shut_down, request.want_fence) {
@@ -189,7 +198,7 @@ fn next_state(
 
 /// Returns the record that fences a broker; `None` if it is unregistered or already fenced. [`Sweep::Unfit`] must follow.
 #[must_use]
-pub fn fence_broker(image: &MetadataImage, id: NodeId) -> Option<Record> {
+pub(crate) fn fence_broker(image: &MetadataImage, id: NodeId) -> Option<Record> {
     let broker = image.broker(id).filter(|broker| !broker.fenced)?;
     Some(registration_change(broker, Some(true), None).into())
 }

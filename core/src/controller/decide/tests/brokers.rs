@@ -5,7 +5,7 @@ use crate::{
         messages::{
             BrokerHeartbeatRequestData, BrokerHeartbeatResponseData, BrokerRegistrationRequestData,
         },
-        records::UnregisterBrokerV1,
+        records::{FeatureRangeV1, RegisterBrokerV1, UnregisterBrokerV1},
     },
     protocol::messages::BrokerFeature,
 };
@@ -18,7 +18,7 @@ fn registration(id: i32, incarnation: u8, previous_epoch: i64) -> BrokerRegistra
         features: vec![BrokerFeature {
             name: wire_string(METADATA_VERSION),
             min_supported_version: 1,
-            max_supported_version: 1,
+            max_supported_version: 8,
             ..BrokerFeature::default()
         }],
         log_dirs: vec![wire_uuid(directory(id))],
@@ -129,9 +129,15 @@ fn registration_is_checked() {
     };
     assert_eq!(code(&no_feature, None), ErrorCode::InvalidRegistration);
     let mut too_new = good.clone();
-    too_new.features[0].min_supported_version = 2;
-    too_new.features[0].max_supported_version = 2;
+    too_new.features[0].min_supported_version = 9;
+    too_new.features[0].max_supported_version = 9;
     assert_eq!(code(&too_new, None), ErrorCode::UnsupportedVersion);
+    let mut before_the_previous_release = good.clone();
+    before_the_previous_release.features[0].max_supported_version = 7;
+    assert_eq!(
+        code(&before_the_previous_release, None),
+        ErrorCode::UnsupportedVersion
+    );
     assert_eq!(register(&mut fixture, &good, 50, None).unwrap(), 51);
     // The same incarnation registers again, say with another address: its epoch stays.
     assert_eq!(register(&mut fixture, &good, 60, alive).unwrap(), 51);
@@ -231,6 +237,34 @@ fn broker_stops_once_it_leads_nothing() {
     let second = beat(&mut fixture, &stop);
     assert!(second.should_shut_down);
     assert!(fixture.image.broker(NodeId(1)).unwrap().fenced);
+}
+
+#[test]
+fn running_broker_of_a_release_before_the_previous_one_is_fenced_and_stays_so() {
+    let session = BrokerSession {
+        is_valid: true,
+        shutdown_seen: true,
+    };
+    for (max, is_fenced) in [(7, true), (8, false)] {
+        let mut fixture = Fixture::with_brokers(&[]);
+        let name = METADATA_VERSION.to_owned();
+        fixture.replay(&[Record::from(RegisterBrokerV1 {
+            broker_id: NodeId(1),
+            broker_epoch: 10,
+            incarnation_id: Uuid([1; 16]),
+            endpoints: vec![],
+            rack: None,
+            log_dirs: vec![directory(1)],
+            features: vec![FeatureRangeV1 { name, min: 1, max }],
+            fenced: false,
+            in_controlled_shutdown: false,
+        })]);
+        for _ in 0..2 {
+            let beat = broker_heartbeat(&fixture.image, &heartbeat(1, 10, 99), session).unwrap();
+            fixture.replay(&beat.decision.records);
+            assert_eq!(fixture.image.broker(NodeId(1)).unwrap().fenced, is_fenced);
+        }
+    }
 }
 
 #[test]
