@@ -157,6 +157,8 @@ impl Work<'_> {
                             }
                         }
                         lines.push(&chunk?);
+                        // A file is always ready, so the sockets would seldom be polled, and requests could time out.
+                        tokio::task::yield_now().await;
                     }
                     None => {
                         lines.end();
