@@ -5,6 +5,7 @@ use std::{net::SocketAddr, path::Path};
 use seedlog_test_support::{
     application::wait_until,
     broker::{Site, free_ports},
+    features::eventually,
     node::{Node, Separate},
     paths::temp_dir,
     status::Status,
@@ -19,7 +20,12 @@ fn run(node: &Node, line: &str) -> String {
 /// Creates a topic without options, and returns its replicas and min ISR.
 fn new_topic(node: &Node, name: &str) -> (usize, usize) {
     run(node, &format!("topic create {name}"));
-    let topic = metadata_of(name, node.site.address()).unwrap();
+    // Another broker may have taken the request, so this one can lag.
+    let topic = eventually("the topic's metadata", || {
+        metadata_of(name, node.site.address())
+            .ok()
+            .filter(|it| it.partitions.contains_key(&0))
+    });
     let configs = run(node, "config list");
     let mut rows = configs.lines().map(str::split_whitespace);
     let min_isr = rows.find_map(|mut row| {
