@@ -43,7 +43,7 @@ jobs:
         with:
           rust-toolchain: 1.100.1
           manylinux: "2_28"
-          args: --manifest-path node/Cargo.toml --profile dist --out wheels
+          args: --manifest-path node/Cargo.toml --release --out wheels
       - name: Test the wheel
         run: |
           python -m pip install wheels/*.whl pytest confluent-kafka

@@ -2,7 +2,7 @@
 FROM rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN cargo build --locked --profile dist -p seedlog
+RUN cargo build --locked --release -p seedlog
 
 FROM debian:bookworm-slim
 # Health checks call nc and netstat, and the Helm chart calls nc and openssl.
@@ -12,7 +12,7 @@ ARG USER_ID=10001
 RUN useradd --uid $USER_ID --no-create-home seedlog
 # Our log directory and those of Kafka's images. A new volume takes their mode, and must suit any `--user`.
 RUN install -d -o seedlog -g seedlog -m 1777 /var/lib/seedlog /var/lib/kafka /var/lib/kafka/data /bitnami/kafka /bitnami/kafka/data /tmp/kraft-combined-logs /tmp/kafka-logs
-COPY --from=build /source/target/dist/seedlog /usr/local/bin/seedlog
+COPY --from=build /source/target/release/seedlog /usr/local/bin/seedlog
 COPY node/deploy/image/entrypoint /usr/local/bin/entrypoint
 # Start scripts write into these.
 RUN install -d -o seedlog -g seedlog /opt/kafka /opt/bitnami/kafka/config /etc/confluent/docker /etc/kafka /etc/kafka/secrets

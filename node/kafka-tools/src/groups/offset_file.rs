@@ -1,6 +1,5 @@
 //! The CSV file of `--reset-offsets --from-file`. It rejects what Kafka rejects, and names the cause.
 
-use csv::{ReaderBuilder, Terminator};
 use seedlog_core::ids::TopicPartition;
 
 use super::reset::Plans;
@@ -11,7 +10,7 @@ const FORM: &str = "GROUP,TOPIC,PARTITION,OFFSET";
 /// Reads lines of `GROUP,TOPIC,PARTITION,OFFSET`. With one `--group`, all of them may omit it.
 pub(super) fn read_csv(text: &str, only_group: Option<&String>) -> Result<Plans, ToolError> {
     let lines = || text.trim_end_matches('\n').split('\n');
-    let first = lines().next().map(csv_fields);
+    let first = lines().next().and_then(csv_fields);
     let implied = only_group.filter(|_| first.is_some_and(|it| it.len() == 3));
 
     let mut plans = Plans::new();
@@ -26,7 +25,7 @@ pub(super) fn read_csv(text: &str, only_group: Option<&String>) -> Result<Plans,
 }
 
 fn read_row(line: &str, implied: Option<&String>) -> Result<(String, TopicPartition, i64), String> {
-    let fields = csv_fields(line);
+    let fields = csv_fields(line).ok_or("has a quote that does not enclose a whole field")?;
     let (count, fields) = (fields.len(), implied.cloned().into_iter().chain(fields));
     let [group, topic, index, offset] = Vec::from_iter(fields).try_into().map_err(|_| {
         let form = if implied.is_some() {
@@ -74,14 +73,46 @@ fn layout_problem(line: &str) -> Option<&'static str> {
     })
 }
 
-/// Blanks belong to a field, and one comma may end the line.
-fn csv_fields(line: &str) -> Vec<String> {
-    let line = line.trim_end_matches('\r');
-    let mut builder = ReaderBuilder::new();
-    builder
-        .has_headers(false)
-        .terminator(Terminator::Any(b'\n'));
-    let mut reader = builder.from_reader(line.strip_suffix(',').unwrap_or(line).as_bytes());
-    let record = reader.records().flatten().next().unwrap_or_default();
-    record.iter().map(str::to_owned).collect()
+/// Splits a line at the commas outside of quotes. Blanks belong to a field, and one comma may end the line.
+///
+/// The crate `csv` accepts a quote without an end, so it would read a truncated `"1234"` as offset 1.
+fn csv_fields(line: &str) -> Option<Vec<String>> {
+    let (mut fields, mut rest) = (Vec::new(), line.trim_end_matches('\r'));
+    while !rest.is_empty() {
+        let Some(mut quoted) = rest.strip_prefix('"') else {
+            let (field, tail) = rest.split_once(',').unwrap_or((rest, ""));
+            fields.push(field.to_owned());
+            rest = tail;
+            continue;
+        };
+        let mut parts = Vec::new();
+        let tail = loop {
+            let (part, tail) = quoted.split_once('"')?;
+            parts.push(part);
+            match tail.strip_prefix('"') {
+                Some(more) => quoted = more,
+                None => break tail.trim_start(),
+            }
+        };
+        fields.push(parts.join("\""));
+        rest = if tail.is_empty() {
+            tail
+        } else {
+            tail.strip_prefix(',')?
+        };
+    }
+    Some(fields)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn broken_quotes_are_no_offset() {
+        assert!(read_csv(r#""g" ,t,0,"12""#, None).is_ok_and(|plans| plans.contains_key("g")));
+        for line in [r#"g,t,0,"1"#, r#"g,t,0,"1"2"#] {
+            assert!(read_csv(line, None).is_err(), "{line}");
+        }
+    }
 }
