@@ -8,9 +8,6 @@ pub mod pages {
     #[doc = include_str!("src/internals/boundary.md")]
     pub struct Boundary;
 
-    #[doc = include_str!("src/reference/settings.md")]
-    pub struct Settings;
-
     #[doc = include_str!("src/testing/simulator.md")]
     pub struct Simulator;
 

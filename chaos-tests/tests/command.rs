@@ -5,7 +5,10 @@
 use std::{env, fs, path::Path, process::Command, sync::LazyLock};
 
 use seedlog_chaos_tests::{capsule::Capsule, drill, shrink::shrink, swarm::Family};
-use seedlog_core::planted::{Planted, PlantedSet};
+use seedlog_core::{
+    ids::NodeId,
+    planted::{Planted, PlantedSet},
+};
 use seedlog_sim::{
     broker::real_brokers,
     group::{Group, Protocol},
@@ -215,7 +218,7 @@ fn fault_is_reported_after_it_has_left_the_trace() {
         .fault_at(
             500,
             Fault::Crash {
-                node: 0,
+                node: NodeId(1),
                 down_ms: 20,
             },
         )

@@ -8,7 +8,10 @@ use seedlog_chaos_tests::{
     focused::PROFILES,
     swarm::Family,
 };
-use seedlog_core::planted::{Planted, PlantedSet};
+use seedlog_core::{
+    ids::NodeId,
+    planted::{Planted, PlantedSet},
+};
 use seedlog_sim::{
     broker::real_brokers,
     history::Acks,
@@ -330,7 +333,7 @@ fn check_mistakes(name: &str, bug: Planted, mistakes: &[OperatorFault]) {
 #[test]
 fn b201_deletion_by_one_brokers_default_is_found() {
     let properties = vec![("log.retention.ms".to_owned(), "2000".to_owned())];
-    let mistakes = [0, 1].map(|node| OperatorFault::Misconfigure {
+    let mistakes = [NodeId(1), NodeId(2)].map(|node| OperatorFault::Misconfigure {
         node,
         properties: properties.clone(),
     });
@@ -344,7 +347,7 @@ fn b201_deletion_by_one_brokers_default_is_found() {
 #[test]
 fn b202_deletion_by_one_clock_is_found() {
     let mistake = OperatorFault::SetClock {
-        node: 0,
+        node: NodeId(1),
         off_ms: 30 * 86_400_000,
     };
     check_mistakes(

@@ -35,7 +35,7 @@
 //! Machines are modules; each documents its responsibility, its states, and what its host must guarantee. They exchange owned
 //! messages, and [`broker`] routes between them.
 
-#![allow(
+#![expect(
     missing_docs,
     rustdoc::private_intra_doc_links,
     reason = "an internal crate"
@@ -55,7 +55,7 @@ mod deletion;
 mod effect;
 pub mod event;
 pub mod forwarding;
-pub mod frontend;
+mod frontend;
 pub mod import;
 mod index_set;
 pub mod log;

@@ -6,7 +6,7 @@ use crate::{acl::Subject, forwarding::Principal, ids::ConnectionId, protocol::Cl
 
 /// Identifies an executing request, to route its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RequestToken {
+pub(crate) struct RequestToken {
     /// The connection on which the request arrived.
     pub connection: ConnectionId,
     pub(crate) seq: u64,

@@ -33,7 +33,7 @@ pub enum Aim {
 impl Fault {
     /// Retargets the fault at the node with the index `to`, in a cluster of `nodes` nodes.
     #[must_use]
-    pub fn moved_to(mut self, (to, nodes): (usize, usize)) -> Self {
+    pub(crate) fn moved_to(mut self, (to, nodes): (usize, usize)) -> Self {
         match &mut self {
             Self::Crash { node, .. }
             | Self::PowerLoss { node, .. }

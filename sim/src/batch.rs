@@ -89,7 +89,7 @@ pub struct SeenRecord {
 
 /// Writes an uncompressed batch of unique values.
 #[must_use]
-pub fn encode(values: &[ValueId], padding: usize, timestamp: i64) -> Bytes {
+pub(crate) fn encode(values: &[ValueId], padding: usize, timestamp: i64) -> Bytes {
     let none = Sequence {
         id: -1,
         epoch: -1,

@@ -31,7 +31,7 @@ impl Budget {
 
     /// Whether a fault may be injected while `lossy` other replicas have lost guaranteed data.
     #[must_use]
-    pub fn allows(&self, fault: &Fault, lossy: usize) -> bool {
+    pub(crate) fn allows(&self, fault: &Fault, lossy: usize) -> bool {
         if self.beyond {
             return true;
         }

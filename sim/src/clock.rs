@@ -79,7 +79,7 @@ impl Clock {
     }
 
     /// Sets the drift of both clocks from now on; 0 ends it.
-    pub fn drift(&mut self, at: SimTime, ppm: i64) {
+    pub(crate) fn drift(&mut self, at: SimTime, ppm: i64) {
         self.settle(at);
         self.drift_ppm = ppm.clamp(-MAX_DRIFT_PPM, MAX_DRIFT_PPM);
     }

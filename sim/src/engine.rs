@@ -36,7 +36,7 @@ impl<E> Default for Engine<E> {
 
 impl<E> Engine<E> {
     /// Records the digest after each event, so that two runs can be compared event by event.
-    pub fn keep_journal(&mut self) {
+    pub(crate) fn keep_journal(&mut self) {
         self.journal = Some(Vec::new());
     }
 
@@ -95,7 +95,7 @@ impl<E> Engine<E> {
     }
 
     /// Folds bytes that were exchanged into the digest of the run.
-    pub fn fold_bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn fold_bytes(&mut self, bytes: &[u8]) {
         self.digest.bytes(bytes);
     }
 
@@ -107,7 +107,7 @@ impl<E> Engine<E> {
 
     /// Returns when the next event happens.
     #[must_use]
-    pub fn peek_time(&self) -> Option<SimTime> {
+    pub(crate) fn peek_time(&self) -> Option<SimTime> {
         let &Reverse((key, _)) = self.heap.peek()?;
         Some(SimTime::from_nanos(
             u64::try_from(key >> 64).unwrap_or(u64::MAX),
@@ -133,7 +133,7 @@ impl<E> Engine<E> {
     }
 
     /// Takes the digests before each event, if they were recorded.
-    pub fn take_journal(&mut self) -> Option<Vec<u64>> {
+    pub(crate) fn take_journal(&mut self) -> Option<Vec<u64>> {
         let mut journal = self.journal.take()?;
         journal.push(self.digest.value());
         Some(journal)
@@ -142,7 +142,7 @@ impl<E> Engine<E> {
 
 /// Finds the first event after which two journals differ, counted from 0.
 #[must_use]
-pub fn first_difference(left: &[u64], right: &[u64]) -> Option<u64> {
+pub(crate) fn first_difference(left: &[u64], right: &[u64]) -> Option<u64> {
     let differing = left
         .iter()
         .zip(right)

@@ -19,7 +19,7 @@ fn from_flushed_offsets(disk: &Disk, partition: &TopicPartition) -> Option<i64> 
 
 /// Returns the topic id stored in a partition's directory.
 #[must_use]
-pub fn topic_of<'a>(disk: &'a Disk, partition: &TopicPartition) -> Option<&'a str> {
+pub(crate) fn topic_of<'a>(disk: &'a Disk, partition: &TopicPartition) -> Option<&'a str> {
     let metadata = disk.read_file(&format!("{partition}/partition.metadata"))?;
     let metadata = std::str::from_utf8(metadata).ok()?;
     let mut lines = metadata.lines();
@@ -28,7 +28,7 @@ pub fn topic_of<'a>(disk: &'a Disk, partition: &TopicPartition) -> Option<&'a st
 
 /// Returns a partition's flushed offset in `synced-offsets`, by topic id.
 #[must_use]
-pub fn of_topic(disk: &Disk, topic_id: &str, partition: i32) -> Option<i64> {
+pub(crate) fn of_topic(disk: &Disk, topic_id: &str, partition: i32) -> Option<i64> {
     let own = |line: &[u8]| {
         let text = std::str::from_utf8(line.strip_suffix(b"\n")?).ok()?;
         let (covered, crc) = text.split_at_checked(55)?;

@@ -230,6 +230,13 @@ impl Note {
     }
 }
 
+/// Reports replace this form by the partition's name.
+impl fmt::Display for PartitionRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "partition_ref {}", self.0)
+    }
+}
+
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -241,11 +248,10 @@ impl fmt::Display for Note {
                 ..
             } => write!(
                 f,
-                "write {} of {}+{} to partition_ref {} acks={}",
+                "write {} of {}+{} to {partition_ref} acks={}",
                 write.0,
                 values.first,
                 values.count,
-                partition_ref.0,
                 acks.wire()
             ),
             Self::Transmitted { write } => write!(f, "write {} sent", write.0),
@@ -267,16 +273,11 @@ impl fmt::Display for Note {
                 ..
             } => write!(
                 f,
-                "read {} records of partition_ref {} from {from}, high watermark {high_watermark}",
-                records.len(),
-                partition_ref.0
+                "read {} records of {partition_ref} from {from}, high watermark {high_watermark}",
+                records.len()
             ),
             Self::Reset { partition_ref, at } => {
-                write!(
-                    f,
-                    "reader of partition_ref {} at {at} begins anew",
-                    partition_ref.0
-                )
+                write!(f, "reader of {partition_ref} at {at} begins anew")
             }
             Self::Bounds {
                 partition_ref,
@@ -284,32 +285,20 @@ impl fmt::Display for Note {
                 end,
                 ..
             } => {
-                write!(
-                    f,
-                    "partition_ref {} has start {start:?} end {end:?}",
-                    partition_ref.0
-                )
+                write!(f, "{partition_ref} has start {start:?} end {end:?}")
             }
             Self::Drained {
                 partition_ref,
                 start,
                 end,
             } => {
-                write!(
-                    f,
-                    "partition_ref {} drained from {start} to {end}",
-                    partition_ref.0
-                )
+                write!(f, "{partition_ref} drained from {start} to {end}")
             }
             Self::Unreadable {
                 partition_ref,
                 code,
             } => {
-                write!(
-                    f,
-                    "partition_ref {} answers readers with error {code}",
-                    partition_ref.0
-                )
+                write!(f, "{partition_ref} answers readers with error {code}")
             }
             Self::DeletionRequested { topic_id } => write!(f, "topic {topic_id} is to be deleted"),
             Self::Ordered { order, .. } => write!(f, "orders {order:?}"),

@@ -2,7 +2,7 @@
 
 /// A kind of fault that a seed may have or leave out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Process kill.
     Crash,
     /// Power loss of one machine.
@@ -49,7 +49,7 @@ impl Kind {
     }
 
     /// All kinds.
-    pub const ALL: &'static [Self] = &[
+    pub(crate) const ALL: &'static [Self] = &[
         Self::Crash,
         Self::PowerLoss,
         Self::CrashThenPowerLoss,

@@ -26,15 +26,24 @@
 //!     .assert_ok();
 //! ```
 
-#![allow(
-    missing_docs,
-    rustdoc::private_intra_doc_links,
-    reason = "an internal crate"
-)]
+#![expect(missing_docs, reason = "an internal crate")]
 #![cfg_attr(
     not(all(feature = "madsim", madsim)),
     allow(dead_code, reason = "the hooks of the kit")
 )]
+
+#[cfg(all(feature = "madsim", not(madsim), not(doc)))]
+compile_error!(
+    r#"seedlog-sim needs `--cfg madsim`. The book's page "The Rust test kit" sets it for simulated tests alone.
+
+To set it for every build, release builds included, add these lines to .cargo/config.toml in the root of your workspace:
+
+[target.'cfg(all())']
+rustflags = ["--cfg", "madsim"]
+
+An exported RUSTFLAGS overrides that file: unset it, or add `--cfg madsim` to it.
+To use the simulator without the test kit, set `default-features = false`."#
+);
 
 /// Builds a message whose other fields have their defaults.
 macro_rules! message {
@@ -57,7 +66,6 @@ pub mod clock;
 pub mod cluster;
 pub mod digest;
 pub mod disk;
-pub mod driver;
 pub mod engine;
 pub mod flushed_offsets;
 mod glob;
@@ -66,7 +74,7 @@ mod guard;
 pub mod history;
 mod kind;
 #[cfg(all(feature = "madsim", madsim))]
-#[warn(missing_docs, rustdoc::private_intra_doc_links)]
+#[warn(missing_docs)]
 pub mod kit;
 mod linking;
 pub mod model;
@@ -74,7 +82,7 @@ pub mod nemesis;
 pub mod network;
 pub mod node;
 mod object_store;
-pub mod partition_table;
+mod partition_table;
 pub mod plan;
 pub mod random;
 pub mod report;

@@ -117,7 +117,7 @@ impl PartitionTable {
 
     /// Returns the same partition in the topic's latest incarnation.
     #[must_use]
-    pub fn newest(&self, partition_ref: PartitionRef) -> PartitionRef {
+    pub(crate) fn newest(&self, partition_ref: PartitionRef) -> PartitionRef {
         let named = real(self.partition(partition_ref));
         let mut all = (0..self.partitions.len()).rev().map(PartitionRef);
         all.find(|other| real(self.partition(*other)) == named)
@@ -126,13 +126,13 @@ impl PartitionTable {
 
     /// Returns whether the topic's deletion was requested, which ends its guarantees.
     #[must_use]
-    pub fn is_gone(&self, partition_ref: PartitionRef) -> bool {
+    pub(crate) fn is_gone(&self, partition_ref: PartitionRef) -> bool {
         self.gone.contains(&partition_ref.0)
     }
 
     /// Returns whether any topic's deletion was requested.
     #[must_use]
-    pub fn is_any_gone(&self) -> bool {
+    pub(crate) fn is_any_gone(&self) -> bool {
         !self.gone.is_empty()
     }
 
@@ -153,7 +153,7 @@ impl PartitionTable {
 
     /// Looks a partition up by the topic id text stored in its directory.
     #[must_use]
-    pub fn named_by(&self, topic_id: &str, partition: i32) -> Option<PartitionRef> {
+    pub(crate) fn named_by(&self, topic_id: &str, partition: i32) -> Option<PartitionRef> {
         let is_it = |known: &Entry| {
             let known_id = known.topic_id.map(|id| id.to_string());
             known_id.as_deref() == Some(topic_id) && known.partition.partition == partition
@@ -163,7 +163,7 @@ impl PartitionTable {
 
     /// Returns a partition's index, registering its topic id if that is new. The first id seen for a name is the scenario's topic.
     /// Each later id is a new incarnation, for which the original's index is returned too.
-    pub fn admit(
+    pub(crate) fn admit(
         &mut self,
         named: &TopicPartition,
         topic_id: Uuid,
@@ -194,7 +194,7 @@ impl PartitionTable {
     }
 
     /// Records that a topic's deletion was requested.
-    pub fn retire(&mut self, topic_id: Uuid) {
+    pub(crate) fn retire(&mut self, topic_id: Uuid) {
         let all = self.partitions.iter().enumerate();
         let own = all.filter(|(_, known)| known.topic_id == Some(topic_id));
         self.gone.extend(own.map(|(at, _)| at));
@@ -202,14 +202,14 @@ impl PartitionTable {
 
     /// Returns a partition's directory name.
     #[must_use]
-    pub fn directory_name(&self, partition_ref: PartitionRef) -> String {
+    pub(crate) fn directory_name(&self, partition_ref: PartitionRef) -> String {
         directory_name(self.partition(partition_ref))
     }
 
     /// Returns whether the directory on a disk belongs to this incarnation of the topic. A directory without a topic id belongs to
     /// none, unless `synced-marks` identifies it.
     #[must_use]
-    pub fn is_own(&self, partition_ref: PartitionRef, disk: &Disk) -> bool {
+    pub(crate) fn is_own(&self, partition_ref: PartitionRef, disk: &Disk) -> bool {
         let Entry {
             partition,
             topic_id,
@@ -226,7 +226,7 @@ impl PartitionTable {
 
 /// Strips the incarnation suffix from a partition's name.
 #[must_use]
-pub fn real(partition: &TopicPartition) -> TopicPartition {
+pub(crate) fn real(partition: &TopicPartition) -> TopicPartition {
     let name = partition.topic.as_str();
     let name = name
         .split_once(INCARNATION_SEPARATOR)
@@ -236,7 +236,7 @@ pub fn real(partition: &TopicPartition) -> TopicPartition {
 
 /// Returns the directory name of a partition, as checkers name it.
 #[must_use]
-pub fn directory_name(partition: &TopicPartition) -> String {
+pub(crate) fn directory_name(partition: &TopicPartition) -> String {
     // Checkers call this after most steps.
     let topic = partition
         .topic

@@ -164,11 +164,7 @@ impl Trace {
 
     /// Renders the last `count` lines.
     #[must_use]
-    pub fn render(&self, count: usize) -> String {
-        self.render_with(count, &Names::default())
-    }
-
-    pub(crate) fn render_with(&self, count: usize, names: &Names) -> String {
+    pub(crate) fn render(&self, count: usize, names: &Names) -> String {
         let skip = self.lines.len().saturating_sub(count);
         render(self.lines.iter().skip(skip), names)
     }

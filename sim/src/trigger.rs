@@ -84,7 +84,7 @@ pub enum OpKind {
 impl OpKind {
     /// Whether a trigger for this kind fires at an operation of `other`.
     #[must_use]
-    pub fn covers(self, other: Self) -> bool {
+    pub(crate) fn covers(self, other: Self) -> bool {
         self == Self::Any || self == other
     }
 }

@@ -335,3 +335,69 @@ fn state_that_outlives_a_run_gets_a_warning() {
         async |_| Err(format!("run {}", RUNS.fetch_add(1, Ordering::Relaxed)).into()),
     );
 }
+
+/// Returns whether a record is acknowledged within five seconds.
+async fn is_acknowledged(sim: &Sim) -> Result<bool, Error> {
+    let (client, producer) = (sim.client(), sim.client().producer()?);
+    let sent = producer.send(Record::new("orders", "a".repeat(100_000)));
+    Ok(matches!(
+        client.timeout(5 * SECOND, sent).await,
+        Some(Ok(_))
+    ))
+}
+
+#[test]
+fn disk_fault_holds_back_acknowledgements_until_it_ends() {
+    let faults: [fn(&Sim); 2] = [|sim| sim.fill_disk(1), |sim| sim.stall_disk(1, 6 * SECOND)];
+    for fault in faults {
+        small().check(async move |sim| {
+            assert!(is_acknowledged(&sim).await?);
+            fault(&sim);
+            assert!(!is_acknowledged(&sim).await?);
+
+            sim.heal();
+            sim.sleep(30 * SECOND).await;
+            assert!(is_acknowledged(&sim).await?);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn failed_fsync_loses_no_acknowledged_record() {
+    let reports = Simulation::new()
+        .topic("orders", 1)
+        .seeds(1)
+        .run(async |sim| {
+            sim.fail_fsync(sim.leader("orders", 0).await);
+            let producer = sim.client().producer()?;
+            producer.send(Record::new("orders", "a")).await?;
+            assert_eq!(sim.client().read_to_end("orders").await?[0].text(), "a");
+            Ok(())
+        });
+    assert_eq!(
+        reports.unwrap()[0]
+            .tally
+            .faults
+            .values()
+            .map(|fault| fault.effective)
+            .sum::<u64>(),
+        1
+    );
+}
+
+#[test]
+fn shifted_clock_shows_in_the_time_of_an_append() {
+    let topic = Topic::new("stamped", 1).config("message.timestamp.type", "LogAppendTime");
+    small().topic_with(topic).check(async |sim| {
+        let producer = sim.client().producer()?;
+        producer.send(Record::new("stamped", "before")).await?;
+        sim.shift_clock(1, 3_600_000);
+        producer.send(Record::new("stamped", "after")).await?;
+
+        let read = sim.client().read_to_end("stamped").await?;
+        let between = read[1].timestamp - read[0].timestamp;
+        assert!((3_600_000..3_601_000).contains(&between), "{between}");
+        Ok(())
+    });
+}

@@ -15,7 +15,10 @@ use std::sync::{
 };
 
 use seedlog_core::event::Event;
-use seedlog_sim::{disk::Survival, plan::Fault};
+use seedlog_sim::{
+    disk::Survival,
+    plan::{Fault, node_id},
+};
 
 use crate::{
     edits::Edit,
@@ -118,7 +121,7 @@ impl Situation {
             State::PowerLost => {
                 let (down_ms, survival) = (FOR_GOOD_MS, Survival::Nothing);
                 world.cluster.strike(Fault::PowerLoss {
-                    node,
+                    node: node_id(node),
                     down_ms,
                     survival,
                 });

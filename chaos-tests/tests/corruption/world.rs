@@ -18,7 +18,7 @@ use seedlog_sim::{
     client::{Client, ClientInput, ClientLink, ClientOutput},
     cluster::{ClientId, Cluster},
     node::{Node, NodeFactory, Probe},
-    plan::Fault,
+    plan::{Fault, node_id},
     scenario::Scenario,
 };
 
@@ -100,7 +100,10 @@ impl World {
 
     pub(crate) fn stop(&mut self, node: usize) {
         let down_ms = FOR_GOOD_MS;
-        self.cluster.strike(Fault::CleanStop { node, down_ms });
+        self.cluster.strike(Fault::CleanStop {
+            node: node_id(node),
+            down_ms,
+        });
         while self.cluster.is_node_running(node) {
             self.sleep(10);
         }
@@ -108,7 +111,10 @@ impl World {
 
     pub(crate) fn kill(&mut self, node: usize) {
         let down_ms = FOR_GOOD_MS;
-        self.cluster.strike(Fault::Crash { node, down_ms });
+        self.cluster.strike(Fault::Crash {
+            node: node_id(node),
+            down_ms,
+        });
     }
 
     /// Starts every node that is down.

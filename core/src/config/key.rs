@@ -244,7 +244,7 @@ impl ConfigKey {
 
     /// Returns whether `class` is one of Kafka's OAUTHBEARER classes for this setting whose behaviour Seedlog has built in.
     #[must_use]
-    pub fn is_built_in_class(&self, class: &str) -> bool {
+    pub(crate) fn is_built_in_class(&self, class: &str) -> bool {
         seedlog_wire::security::bearer::is_built_in_class(self.name, class)
     }
 

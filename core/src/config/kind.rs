@@ -103,7 +103,7 @@ pub enum ConfigValue {
 impl ConfigValue {
     /// Returns the value as a 64-bit number, if it is a whole number.
     #[must_use]
-    pub fn as_long(&self) -> Option<i64> {
+    pub(crate) fn as_long(&self) -> Option<i64> {
         match self {
             Self::Int(value) => Some(i64::from(*value)),
             Self::Short(value) => Some(i64::from(*value)),

@@ -177,7 +177,7 @@ impl LogConfig {
     ///
     /// # Errors
     /// If a value is invalid. Unknown names are ignored, since a newer release may have written them.
-    pub fn with_overrides(&self, overrides: &OverrideMap) -> Result<Self, ConfigError> {
+    pub(crate) fn with_overrides(&self, overrides: &OverrideMap) -> Result<Self, ConfigError> {
         let mut values = Vec::new();
         for (name, text) in overrides {
             if let Some(key) = topic_key(name) {

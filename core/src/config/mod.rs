@@ -38,14 +38,13 @@ pub use self::{
     check::Check,
     key::{ConfigKey, UpdateMode, topic_key, topic_keys},
     kind::{ConfigError, ConfigType, ConfigValue},
-    layers::{ConfigSource, EffectiveValue, Layers, SynonymValue},
+    layers::Layers,
     log_config::{CleanupPolicy, CompressionType, LogConfig, TimestampType},
     memory::MemoryBudget,
     security::redacted,
     static_config::{Finding, StaticConfig},
     synonyms::{Conversion, broker_config_group, topic_synonyms},
-    topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},
-    validation::{validate_dynamic_broker_configs, validate_topic_overrides},
+    topic_keys::DURABLE_FLUSH_MESSAGES,
 };
 pub(crate) use self::{
     connection_limits::ConnectionLimits,
@@ -54,4 +53,8 @@ pub(crate) use self::{
     security::{SecurityName, redact},
     topic_configs::TopicConfigs,
     validation::is_dynamic_store_setting,
+};
+pub(crate) use self::{
+    layers::{ConfigSource, SynonymValue},
+    validation::{validate_dynamic_broker_configs, validate_topic_overrides},
 };

@@ -22,7 +22,7 @@ use crate::config::{
 pub const DURABLE_FLUSH_MESSAGES: &str = "1";
 
 /// Kafka's default of `flush.messages`. Any value above 1 selects the flush policy `replicated`.
-pub const KAFKA_FLUSH_MESSAGES: i64 = i64::MAX;
+pub(crate) const KAFKA_FLUSH_MESSAGES: i64 = i64::MAX;
 
 const KAFKA_4_4: Gate = Gate {
     subject: "the topic configs of Kafka 4.4",

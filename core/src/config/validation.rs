@@ -91,7 +91,7 @@ pub(super) fn validate_broker_values(
 ///
 /// # Errors
 /// The first violation, with Kafka's message; the code is always `INVALID_CONFIG`.
-pub fn validate_topic_overrides(
+pub(crate) fn validate_topic_overrides(
     layers: &Layers<'_>,
     overrides: &OverrideMap,
 ) -> Result<(), ConfigError> {
@@ -143,7 +143,7 @@ pub(crate) fn is_dynamic_store_setting(name: &str) -> bool {
 ///
 /// # Errors
 /// The first violation, with Kafka's message; the code is always `INVALID_REQUEST`.
-pub fn validate_dynamic_broker_configs(
+pub(crate) fn validate_dynamic_broker_configs(
     layers: &Layers<'_>,
     proposed: &OverrideMap,
     per_broker: bool,

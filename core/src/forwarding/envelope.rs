@@ -14,22 +14,22 @@ use crate::{
 };
 
 /// The version of Envelope that is sent.
-pub const ENVELOPE: i16 = 0;
+pub(crate) const ENVELOPE: i16 = 0;
 
 /// A client request that a broker forwarded.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Forwarded {
+pub(crate) struct Forwarded {
     /// The request. Its header is the broker's own: the client's id stays with the broker.
-    pub request: Request,
+    pub(crate) request: Request,
     /// The client's principal.
-    pub principal: Principal,
+    pub(crate) principal: Principal,
     /// The client's address.
-    pub client: IpAddr,
+    pub(crate) client: IpAddr,
 }
 
 /// The outcome of a forwarded request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ForwardOutcome {
+pub(crate) enum ForwardOutcome {
     /// The response, header and body.
     Frame(Bytes),
     /// The receiver is not the active controller; retry the request.
@@ -87,7 +87,7 @@ pub fn seal(
 ///
 /// Returns the Envelope error code: PRINCIPAL_DESERIALIZATION_FAILURE for a malformed principal, UNSUPPORTED_VERSION for an
 /// undecodable request, INVALID_REQUEST for an invalid address or an API that cannot be forwarded.
-pub fn unseal(envelope: &EnvelopeRequestData) -> Result<Forwarded, ErrorCode> {
+pub(crate) fn unseal(envelope: &EnvelopeRequestData) -> Result<Forwarded, ErrorCode> {
     let principal = envelope.request_principal.as_ref();
     let principal = principal.and_then(|bytes| Principal::from_bytes(bytes).ok());
     let principal = principal.ok_or(ErrorCode::PrincipalDeserializationFailure)?;
@@ -124,7 +124,7 @@ fn address(bytes: &Bytes) -> Option<IpAddr> {
 /// # Errors
 ///
 /// Returns an [`EncodeError`] if the response cannot be encoded in the client's version.
-pub fn seal_response(
+pub(crate) fn seal_response(
     version: i16,
     correlation_id: i32,
     body: ResponseBody,
@@ -145,7 +145,10 @@ pub fn reject(error: ErrorCode) -> EnvelopeResponseData {
 
 /// Unwraps an Envelope response.
 #[must_use]
-pub fn open_response(correlation_id: i32, response: &EnvelopeResponseData) -> ForwardOutcome {
+pub(crate) fn open_response(
+    correlation_id: i32,
+    response: &EnvelopeResponseData,
+) -> ForwardOutcome {
     match ErrorCode::from_code(response.error_code) {
         Some(ErrorCode::None) => response
             .response_data

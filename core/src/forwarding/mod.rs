@@ -17,9 +17,8 @@ mod principal;
 mod tests;
 
 pub(crate) use self::envelope::has_not_controller_error;
+pub(crate) use self::envelope::{ENVELOPE, ForwardOutcome, open_response, seal_response, unseal};
 pub use self::{
-    envelope::{
-        ENVELOPE, ForwardOutcome, Forwarded, open_response, reject, seal, seal_response, unseal,
-    },
+    envelope::{reject, seal},
     principal::{Principal, PrincipalFault},
 };

@@ -70,7 +70,7 @@ mod verification;
 pub(crate) use authentication::Authenticator;
 pub(crate) use checked_frame::RequestFrame;
 pub use checked_frame::{CheckedFrame, Prevalidation};
-pub use connection::{Budget, Connections};
+pub(crate) use connection::Connections;
 pub(crate) use log_dirs::VolumeSize;
 pub use quotas::ConnectionRates;
 pub(crate) use services::{Services, TopicRef};
@@ -84,7 +84,7 @@ use self::{
     response_queue::ResponseQueue,
     services::unavailable,
 };
-pub use crate::request::RequestToken;
+pub(crate) use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
 
 /// All connections and their requests in progress.

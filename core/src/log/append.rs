@@ -87,7 +87,7 @@ impl Log {
     }
 
     /// Appends a batch that already has its offsets and epoch, as a follower does.
-    pub fn append_as_is(
+    pub(crate) fn append_as_is(
         &mut self,
         cx: &mut LogContext<'_>,
         batch: AppendBatch,

@@ -79,7 +79,7 @@ pub fn parse_offsets(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, Offset>, C
 
 /// Encodes a leader epoch checkpoint.
 #[must_use]
-pub fn encode_epochs(entries: &[(Epoch, Offset)]) -> String {
+pub(crate) fn encode_epochs(entries: &[(Epoch, Offset)]) -> String {
     let mut text = header(entries.len());
     for (epoch, start) in entries {
         line(&mut text, format_args!("{epoch} {start}"));
@@ -88,7 +88,7 @@ pub fn encode_epochs(entries: &[(Epoch, Offset)]) -> String {
 }
 
 /// Parses a leader epoch checkpoint. Epochs and offsets must both be strictly increasing.
-pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(Epoch, Offset)>, CheckpointError> {
+pub(crate) fn parse_epochs(bytes: &[u8]) -> Result<Vec<(Epoch, Offset)>, CheckpointError> {
     let mut entries: Vec<(Epoch, Offset)> = Vec::new();
     parse_lines(bytes, |fields| {
         let [epoch, start] = fields else {

@@ -310,7 +310,7 @@ impl Log {
     /// Starts `epoch` at the log end (KIP-101).
     ///
     /// A new leader records its epoch even if it stays empty. [`LogEvent::EpochRecorded`] follows once that is durable.
-    pub fn assign_epoch(&mut self, cx: &mut LogContext<'_>, epoch: Epoch) {
+    pub(crate) fn assign_epoch(&mut self, cx: &mut LogContext<'_>, epoch: Epoch) {
         if !self.is_open() {
             return;
         }
@@ -330,13 +330,14 @@ impl Log {
 
     /// Returns whether every epoch is durable in the checkpoint file.
     #[must_use]
-    pub fn epochs_recorded(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn epochs_recorded(&self) -> bool {
         self.epochs().first_unrecorded().is_none()
     }
 
     /// Returns the latest leader epoch.
     #[must_use]
-    pub fn latest_epoch(&self) -> Option<Epoch> {
+    pub(crate) fn latest_epoch(&self) -> Option<Epoch> {
         self.epochs().latest()
     }
 

@@ -5,7 +5,7 @@ use crate::{ids::Offset, planted::Planted};
 
 impl Log {
     /// Completes a flush: everything in its set is durable.
-    pub fn flush_done(&mut self, cx: &mut LogContext<'_>, flush: PendingFlush) {
+    pub(crate) fn flush_done(&mut self, cx: &mut LogContext<'_>, flush: PendingFlush) {
         let is_live = matches!(self.state(), LogState::Open | LogState::Opening);
         let mut w = self.writer(cx);
         w.durability.end_flush(&mut w.env);
@@ -23,7 +23,7 @@ impl Log {
     }
 
     /// Writes the buffered index entries. Call this before the flush that precedes a recovery point checkpoint.
-    pub fn write_indexes(&mut self, cx: &mut LogContext<'_>) {
+    pub(crate) fn write_indexes(&mut self, cx: &mut LogContext<'_>) {
         if !self.is_open() {
             return;
         }
@@ -92,7 +92,7 @@ impl Log {
     /// Returns the highest recovery point that may be checkpointed: the records below it, their epochs and the indexes of
     /// earlier segments are durable.
     #[must_use]
-    pub fn recovery_point(&self) -> Offset {
+    pub(crate) fn recovery_point(&self) -> Offset {
         if self.planted().has(Planted::CHECKPOINT_BEFORE_DATA) {
             return self.written_end();
         }
@@ -103,7 +103,7 @@ impl Log {
     /// Returns the highest flushed offset that may be checkpointed: the records below it and their epochs are durable, and no
     /// removed one can reappear.
     #[must_use]
-    pub fn flushed_checkpoint(&self) -> Offset {
+    pub(crate) fn flushed_checkpoint(&self) -> Offset {
         self.durability()
             .limit_checkpoint(self.epochs().limit_checkpoint(self.flushed_end()))
     }

@@ -7,23 +7,17 @@ use crate::{
 
 /// Files and directories to be fsynced together.
 #[derive(Clone, Debug, Default)]
-pub struct FlushSet {
+pub(crate) struct FlushSet {
     /// The files to fsync, with their generations.
-    pub files: Vec<SyncTarget>,
+    pub(crate) files: Vec<SyncTarget>,
     /// The directories, each once.
-    pub dirs: Vec<FilePath>,
+    pub(crate) dirs: Vec<FilePath>,
 }
 
 impl FlushSet {
-    /// Returns whether there is nothing to fsync.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.files.is_empty() && self.dirs.is_empty()
-    }
-
     /// Converts the set into its storage operation.
     #[must_use]
-    pub fn into_op(self) -> FileOp {
+    pub(crate) fn into_op(self) -> FileOp {
         FileOp::Sync {
             files: self.files,
             dirs: self.dirs,

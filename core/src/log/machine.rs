@@ -290,7 +290,7 @@ impl Log {
     /// Adds the files that must be fsynced for every written record to be durable; `None` if there are none.
     ///
     /// Pass the result to [`Log::flush_done`] once the whole set is fsynced. If that fails, call [`Log::fail`].
-    pub fn flush_set(&mut self, set: &mut FlushSet) -> Option<PendingFlush> {
+    pub(crate) fn flush_set(&mut self, set: &mut FlushSet) -> Option<PendingFlush> {
         if matches!(self.state, State::Offline) {
             // The journal cannot retire its records before they are durable here.
             let is_held = self.journal_tail.first_held().is_some();
@@ -306,7 +306,7 @@ impl Log {
     }
 
     /// Enables or disables the tail cache, from which followers fetch uncommitted batches.
-    pub fn keep_unsettled(&mut self, is_wanted: bool) {
+    pub(crate) fn keep_unsettled(&mut self, is_wanted: bool) {
         self.reader.enable_tail_cache(is_wanted);
     }
 
@@ -317,7 +317,7 @@ impl Log {
     }
 
     /// Records that the log will never be truncated below `offset`.
-    pub fn settle_below(&mut self, offset: Offset) {
+    pub(crate) fn settle_below(&mut self, offset: Offset) {
         self.reader.on_high_watermark(offset);
         self.producers.on_high_watermark(offset);
     }
@@ -338,7 +338,7 @@ impl Log {
     }
 
     /// Replaces the settings; they apply from the next decision on.
-    pub fn set_config(&mut self, config: Arc<LogConfig>) {
+    pub(crate) fn set_config(&mut self, config: Arc<LogConfig>) {
         self.config = config;
     }
 

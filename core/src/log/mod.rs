@@ -81,7 +81,8 @@ pub use event::{
     AppendBatch, AppendError, Appended, FetchSlice, FoundOffset, LogContext, LogEvent,
     LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome, ReadRequest,
 };
-pub use flush_set::{FlushSet, PendingFlush};
+pub(crate) use flush_set::FlushSet;
+pub use flush_set::PendingFlush;
 pub(crate) use integrity::{Integrity, Replicas};
 pub(crate) use journaling::{JournalEntry, PendingCommit};
 pub use machine::Log;

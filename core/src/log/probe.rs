@@ -86,7 +86,7 @@ impl Log {
 
     /// Returns the size of all segments.
     #[must_use]
-    pub fn size_bytes(&self) -> u64 {
+    pub(crate) fn size_bytes(&self) -> u64 {
         self.segments().iter().map(|it| u64::from(it.size)).sum()
     }
 

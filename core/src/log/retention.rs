@@ -57,7 +57,7 @@ impl Log {
 
     /// Emits [`LogEvent::RetentionDue`] if segments below the high watermark have expired. The check may first have to read
     /// largest timestamps; one that is under way continues with these arguments.
-    pub fn apply_retention(
+    pub(crate) fn apply_retention(
         &mut self,
         cx: &mut LogContext<'_>,
         now: Timestamp,
@@ -105,7 +105,11 @@ impl Log {
 
     /// Returns how many segments can go while the log stays at or above `retention.bytes`.
     fn count_oversize(&self, check: RetentionCheck) -> usize {
-        let Some(limit) = self.config().retention_bytes.map(i64::unsigned_abs) else {
+        let Some(limit) = self
+            .config()
+            .retention_bytes
+            .and_then(|it| u64::try_from(it).ok())
+        else {
             return 0;
         };
         let mut size = self.size_bytes();

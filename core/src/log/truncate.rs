@@ -10,7 +10,7 @@ impl Log {
     ///
     /// The checkpointed recovery point and flushed offset must already be durable at or below the new log end, which is
     /// `offset` if a batch starts there. After a crash in the middle, only the records below it are certain.
-    pub fn truncate_to(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
+    pub(crate) fn truncate_to(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
         if !self.is_open() {
             return;
         }
@@ -39,7 +39,7 @@ impl Log {
     ///
     /// The checkpointed recovery point and flushed offset must already be durable at or below both `offset` and the old log
     /// start. A crash in the middle may leave any subset of the old segments.
-    pub fn truncate_fully_and_start_at(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
+    pub(crate) fn truncate_fully_and_start_at(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
         if !self.is_open() {
             return;
         }

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 use super::files;
-use crate::storage::{AtomicFile, Completion, FilePath, OpId, Owner, StorageFault, StorageQueue};
+use crate::storage::{AtomicFile, Completion, FilePath, Owner, StorageFault, StorageQueue};
 
 /// One of the checkpoint files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CheckpointKind {
+pub(crate) enum CheckpointKind {
     /// Each log's recovery point, in `recovery-point-offset-checkpoint`.
     RecoveryPoint,
     /// Each log's start offset, in `log-start-offset-checkpoint`.
@@ -23,7 +23,7 @@ pub enum CheckpointKind {
 impl CheckpointKind {
     /// Returns the file's name.
     #[must_use]
-    pub const fn file_name(self) -> &'static str {
+    pub(crate) const fn file_name(self) -> &'static str {
         match self {
             Self::RecoveryPoint => files::RECOVERY_POINT,
             Self::LogStart => files::LOG_START,
@@ -36,7 +36,7 @@ impl CheckpointKind {
 
 /// Writes checkpoint files.
 #[derive(Debug)]
-pub struct Checkpoints {
+pub(crate) struct Checkpoints {
     owner: Owner,
     root: FilePath,
     writing: Vec<(CheckpointKind, AtomicFile)>,
@@ -45,7 +45,7 @@ pub struct Checkpoints {
 impl Checkpoints {
     /// Makes a writer for one log directory.
     #[must_use]
-    pub const fn new(owner: Owner, root: FilePath) -> Self {
+    pub(crate) const fn new(owner: Owner, root: FilePath) -> Self {
         Self {
             owner,
             root,
@@ -55,12 +55,17 @@ impl Checkpoints {
 
     /// Returns whether a file is being replaced.
     #[must_use]
-    pub fn is_writing(&self, kind: CheckpointKind) -> bool {
+    pub(crate) fn is_writing(&self, kind: CheckpointKind) -> bool {
         self.writing.iter().any(|(writing, _)| *writing == kind)
     }
 
     /// Starts to replace a file; does nothing if that is under way.
-    pub fn write(&mut self, storage: &mut StorageQueue, kind: CheckpointKind, content: Bytes) {
+    pub(crate) fn write(
+        &mut self,
+        storage: &mut StorageQueue,
+        kind: CheckpointKind,
+        content: Bytes,
+    ) {
         if self.is_writing(kind) {
             return;
         }
@@ -71,24 +76,18 @@ impl Checkpoints {
 
     /// Writes the first `meta.properties` of a new directory. No data depends on it until it is durable, so startup can recognise
     /// a torn write.
-    pub fn write_identity(&mut self, storage: &mut StorageQueue, content: Bytes) {
+    pub(crate) fn write_identity(&mut self, storage: &mut StorageQueue, content: Bytes) {
         let kind = CheckpointKind::MetaProperties;
         let path = self.root.join(kind.file_name());
         let file = AtomicFile::start_first(storage, self.owner, path, content);
         self.writing.push((kind, file));
     }
 
-    /// Returns whether the operation is part of a checkpoint write.
-    #[must_use]
-    pub fn awaits(&self, id: OpId) -> bool {
-        self.writing.iter().any(|(_, file)| file.awaits(id))
-    }
-
     /// Handles a completion; returns the file whose replacement is now durable.
     ///
     /// # Errors
     /// The file that could not be replaced, and the cause.
-    pub fn on_completion(
+    pub(crate) fn on_completion(
         &mut self,
         storage: &mut StorageQueue,
         completion: Completion,

@@ -13,9 +13,9 @@ pub const BOOTSTRAP_PROPERTIES: &str = "bootstrap.properties";
 /// Name of the clean-shutdown marker.
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// Name of the checkpoint of recovery points.
-pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
+pub(crate) const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
 /// Name of the flushed offset checkpoint; Kafka has none.
-pub const FLUSHED_OFFSETS_FILE: &str = "synced-marks";
+pub(crate) const FLUSHED_OFFSETS_FILE: &str = "synced-marks";
 /// Name of the journal; Kafka has none.
 pub const JOURNAL: &str = "journal";
 /// Name of the checkpoint of log starts.
@@ -124,13 +124,13 @@ pub(crate) const fn is_restored(directory: Uuid) -> bool {
 
 /// Writes the clean-shutdown marker (KIP-966): the broker epoch binds it to one incarnation.
 #[must_use]
-pub fn encode_clean_shutdown(broker_epoch: i64) -> Bytes {
+pub(crate) fn encode_clean_shutdown(broker_epoch: i64) -> Bytes {
     Bytes::from(format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}"))
 }
 
 /// Reads the clean-shutdown marker; `None` when it does not name a broker epoch, which makes the shutdown unclean.
 #[must_use]
-pub fn parse_clean_shutdown(bytes: &[u8]) -> Option<i64> {
+pub(crate) fn parse_clean_shutdown(bytes: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(bytes).ok()?;
     let inner = text.trim().strip_prefix('{')?.strip_suffix('}')?;
     let field = |wanted: &str| {

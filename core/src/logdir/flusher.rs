@@ -11,7 +11,7 @@ use crate::{
 
 /// Collects dirty logs and submits their syncs. `K` identifies a log; `M` is a token that is returned when its sync completes.
 #[derive(Debug)]
-pub struct Flusher<K, M> {
+pub(crate) struct Flusher<K, M> {
     owner: Owner,
     planted: PlantedSet,
     dirty: BTreeSet<K>,
@@ -26,7 +26,7 @@ pub struct Flusher<K, M> {
 impl<K: Ord + Copy, M> Flusher<K, M> {
     /// Makes a flusher whose syncs complete to `owner`.
     #[must_use]
-    pub const fn new(owner: Owner) -> Self {
+    pub(crate) const fn new(owner: Owner) -> Self {
         Self {
             owner,
             planted: PlantedSet::NONE,
@@ -42,7 +42,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
     }
 
     /// Notes that a log has written bytes that must become durable.
-    pub fn mark_dirty(&mut self, log: K) {
+    pub(crate) fn mark_dirty(&mut self, log: K) {
         if self.dirty.insert(log) && !self.busy.contains(&log) {
             self.ready.push_back(log);
         }
@@ -63,7 +63,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
     /// Submits a sync of the dirty logs, as far as the limits allow.
     ///
     /// `collect` adds a log's files and directories to the set and returns its token, or `None` if it needs no sync.
-    pub fn submit(
+    pub(crate) fn submit(
         &mut self,
         storage: &mut StorageQueue,
         mut collect: impl FnMut(K, &mut FlushSet) -> Option<M>,
@@ -91,7 +91,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
     }
 
     /// Returns the logs and tokens that a completed sync covers; `None` for an unrelated operation.
-    pub fn on_completion(&mut self, op: OpId) -> Option<Vec<(K, M)>> {
+    pub(crate) fn on_completion(&mut self, op: OpId) -> Option<Vec<(K, M)>> {
         let at = self.in_flight.iter().position(|(id, _)| *id == op)?;
         let (_, tokens) = self.in_flight.remove(at)?;
         for (log, _) in &tokens {
@@ -103,7 +103,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
 
     /// Returns whether no log is dirty and no sync is in flight.
     #[must_use]
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.dirty.is_empty() && self.in_flight.is_empty()
     }
 }

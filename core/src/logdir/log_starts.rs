@@ -9,7 +9,7 @@ use crate::ids::Offset;
 
 /// Log start offsets that are requested or being checkpointed; `K` identifies a log.
 #[derive(Debug)]
-pub struct LogStarts<K> {
+pub(crate) struct LogStarts<K> {
     wanted: BTreeMap<K, Offset>,
     writing: BTreeMap<K, Offset>,
     /// Logs whose checkpointed start still waits for their leader epoch checkpoint.
@@ -28,36 +28,36 @@ impl<K: Ord + Copy> Default for LogStarts<K> {
 
 impl<K: Ord + Copy> LogStarts<K> {
     /// Requests a new log start offset. The highest request wins.
-    pub fn want(&mut self, log: K, offset: Offset) {
+    pub(crate) fn want(&mut self, log: K, offset: Offset) {
         let wanted = self.wanted.entry(log).or_insert(offset);
         *wanted = offset.max(*wanted);
     }
 
     /// Returns whether a new checkpoint should be written now.
     #[must_use]
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         !self.wanted.is_empty() && self.writing.is_empty()
     }
 
     /// Iterates over the logs that the next checkpoint will move.
-    pub fn wanted(&self) -> impl Iterator<Item = K> {
+    pub(crate) fn wanted(&self) -> impl Iterator<Item = K> {
         self.wanted.keys().copied()
     }
 
     /// Starts a checkpoint of all requested offsets.
-    pub fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         debug_assert!(self.writing.is_empty(), "one checkpoint at a time");
         self.writing = std::mem::take(&mut self.wanted);
     }
 
     /// Returns a log's new start offset in the checkpoint being written, if it has one.
     #[must_use]
-    pub fn moved(&self, log: K) -> Option<Offset> {
+    pub(crate) fn moved(&self, log: K) -> Option<Offset> {
         self.writing.get(&log).copied()
     }
 
     /// Completes the checkpoint, and returns the offsets that are now durable.
-    pub fn finish(&mut self) -> BTreeMap<K, Offset> {
+    pub(crate) fn finish(&mut self) -> BTreeMap<K, Offset> {
         std::mem::take(&mut self.writing)
     }
 
@@ -70,7 +70,7 @@ impl<K: Ord + Copy> LogStarts<K> {
     }
 
     /// Drops the entries of a removed log.
-    pub fn forget(&mut self, log: K) {
+    pub(crate) fn forget(&mut self, log: K) {
         self.wanted.remove(&log);
         self.writing.remove(&log);
         self.late.remove(&log);

@@ -104,7 +104,7 @@ enum Step {
 ///
 /// It changes nothing. The caller must durably remove the clean-shutdown marker before it opens a partition.
 #[derive(Debug)]
-pub struct Startup {
+pub(crate) struct Startup {
     owner: Owner,
     root: FilePath,
     /// The first directory that holds a partition's files.
@@ -118,7 +118,7 @@ pub struct Startup {
 
 impl Startup {
     /// Starts to read the directory.
-    pub fn start(
+    pub(crate) fn start(
         storage: &mut StorageQueue,
         owner: Owner,
         root: FilePath,
@@ -141,7 +141,7 @@ impl Startup {
     ///
     /// # Errors
     /// If the directory cannot be used.
-    pub fn on_completion(
+    pub(crate) fn on_completion(
         &mut self,
         storage: &mut StorageQueue,
         completion: Completion,

@@ -30,7 +30,7 @@ impl Lane {
 
 /// A caller-chosen id, returned with the call's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct CallId(pub u64);
+pub(crate) struct CallId(pub(crate) u64);
 
 /// A request to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub struct Call {
 /// Why a call got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum CallError {
+pub(crate) enum CallError {
     /// The node has no known address; the call was not sent.
     #[error("the node has no address for this listener")]
     NoAddress,
@@ -73,18 +73,18 @@ pub enum CallError {
 
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CallResult {
+pub(crate) struct CallResult {
     /// The completed call.
-    pub id: CallId,
+    pub(crate) id: CallId,
     /// The destination node.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// The response body, or the error.
-    pub outcome: Result<Bytes, CallError>,
+    pub(crate) outcome: Result<Bytes, CallError>,
 }
 
 /// An action for the driver, to be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PeerOutput {
+pub(crate) enum PeerOutput {
     /// Connect, then call [`Peers::on_dialled`](super::Peers::on_dialled) or [`Peers::on_closed`](super::Peers::on_closed).
     Dial {
         /// The connection's number, never used before.

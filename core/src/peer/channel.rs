@@ -73,6 +73,7 @@ impl PeerChannel {
         (self.waiting.len(), self.waiting_bytes)
     }
 
+    #[cfg(test)]
     pub(super) fn in_flight(&self) -> usize {
         self.sent.len()
     }

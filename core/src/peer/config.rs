@@ -7,21 +7,21 @@ pub(crate) const CLIENT_ID_PREFIX: &str = "broker-";
 
 /// The settings of one traffic class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LaneConfig {
+pub(crate) struct LaneConfig {
     /// The wait before a lost connection is made again (`reconnect.backoff.ms`).
-    pub backoff_ms: u64,
+    pub(crate) backoff_ms: u64,
     /// The longest such wait, after many failures in a row (`reconnect.backoff.max.ms`).
-    pub backoff_max_ms: u64,
+    pub(crate) backoff_max_ms: u64,
     /// The connect timeout (`socket.connection.setup.timeout.ms`).
-    pub setup_timeout_ms: u64,
+    pub(crate) setup_timeout_ms: u64,
     /// The most calls in flight; further ones are queued.
-    pub in_flight_max: usize,
+    pub(crate) in_flight_max: usize,
     /// The most calls that wait to be sent.
-    pub waiting_max: usize,
+    pub(crate) waiting_max: usize,
     /// The most bytes of bodies that wait to be sent.
-    pub waiting_bytes_max: usize,
+    pub(crate) waiting_bytes_max: usize,
     /// The maximum response size on this lane.
-    pub response_bytes_max: usize,
+    pub(crate) response_bytes_max: usize,
 }
 
 impl LaneConfig {
@@ -38,23 +38,23 @@ impl LaneConfig {
 
 /// The settings of a node's outbound connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerConfig {
+pub(crate) struct PeerConfig {
     /// The client id in request headers.
-    pub client_id: String,
+    pub(crate) client_id: String,
     /// The lane for Raft traffic.
-    pub quorum: LaneConfig,
+    pub(crate) quorum: LaneConfig,
     /// The lane for replica fetches.
-    pub replication: LaneConfig,
+    pub(crate) replication: LaneConfig,
     /// The lane to the active controller.
-    pub controller: LaneConfig,
+    pub(crate) controller: LaneConfig,
     /// The lane on which clients' requests are forwarded to it.
-    pub clients: LaneConfig,
+    pub(crate) clients: LaneConfig,
 }
 
 impl PeerConfig {
     /// Returns Kafka's defaults, where Kafka has an equivalent setting.
     #[must_use]
-    pub fn new(client_id: &str) -> Self {
+    pub(crate) fn new(client_id: &str) -> Self {
         let lane = LaneConfig::DEFAULT;
         Self {
             client_id: client_id.to_owned(),
@@ -81,7 +81,7 @@ impl PeerConfig {
 
     /// Returns a lane's settings.
     #[must_use]
-    pub const fn lane(&self, lane: Lane) -> &LaneConfig {
+    pub(crate) const fn lane(&self, lane: Lane) -> &LaneConfig {
         match lane {
             Lane::Quorum => &self.quorum,
             Lane::Replication => &self.replication,

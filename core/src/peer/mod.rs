@@ -23,8 +23,9 @@ mod peers;
 #[cfg(test)]
 mod tests;
 
-pub use self::{
-    call::{Call, CallError, CallId, CallResult, Lane, PeerOutput},
+pub use self::call::{Call, Lane};
+pub(crate) use self::{
+    call::{CallError, CallId, CallResult, PeerOutput},
     config::{LaneConfig, PeerConfig},
     peers::Peers,
 };

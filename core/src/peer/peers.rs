@@ -21,7 +21,7 @@ type ChannelKey<L> = (NodeId, L);
 
 /// This node's outbound connections to other nodes: one for each node and lane. `L` names the lanes.
 #[derive(Debug)]
-pub struct Peers<L = Lane> {
+pub(crate) struct Peers<L = Lane> {
     client_id: String,
     lanes: Vec<(L, LaneConfig)>,
     rng: ChaCha8Rng,
@@ -38,7 +38,7 @@ impl Peers {
     ///
     /// Connections are numbered from `first_connection` on, with [`ConnectionId::dialled`].
     #[must_use]
-    pub fn new(config: PeerConfig, seed: u64, first_connection: u64) -> Self {
+    pub(crate) fn new(config: PeerConfig, seed: u64, first_connection: u64) -> Self {
         let lanes = Lane::ALL.map(|lane| (lane, *config.lane(lane)));
         Self::with_lanes(config.client_id, lanes.into(), seed, first_connection)
     }
@@ -68,7 +68,13 @@ impl<L: Copy + Ord> Peers<L> {
     /// Sets or clears a node's address on a lane.
     ///
     /// A change closes the existing connection and fails its calls.
-    pub fn set_address(&mut self, now: Instant, node: NodeId, lane: L, address: Option<Address>) {
+    pub(crate) fn set_address(
+        &mut self,
+        now: Instant,
+        node: NodeId,
+        lane: L,
+        address: Option<Address>,
+    ) {
         let key = (node, lane);
         let known = self.channels.get(&key).map(|channel| &channel.address);
         if known == address.as_ref() {
@@ -82,14 +88,15 @@ impl<L: Copy + Ord> Peers<L> {
     }
 
     /// Removes a node's addresses on all lanes.
-    pub fn forget(&mut self, now: Instant, node: NodeId) {
+    #[cfg(test)]
+    pub(crate) fn forget(&mut self, now: Instant, node: NodeId) {
         for at in 0..self.lanes.len() {
             self.set_address(now, node, self.lanes[at].0, None);
         }
     }
 
     /// Submits a request; [`Self::poll_result`] returns its result exactly once.
-    pub fn call(&mut self, now: Instant, node: NodeId, lane: L, id: CallId, call: Call) {
+    pub(crate) fn call(&mut self, now: Instant, node: NodeId, lane: L, id: CallId, call: Call) {
         let key = (node, lane);
         let limits = self.limits(lane);
         let rejection = match self.channels.get(&key).map(PeerChannel::waiting) {
@@ -112,7 +119,7 @@ impl<L: Copy + Ord> Peers<L> {
     }
 
     /// Handles an established connection.
-    pub fn on_dialled(&mut self, now: Instant, connection: ConnectionId) {
+    pub(crate) fn on_dialled(&mut self, now: Instant, connection: ConnectionId) {
         let Some(key) = self.by_connection.get(&connection).copied() else {
             return;
         };
@@ -125,7 +132,7 @@ impl<L: Copy + Ord> Peers<L> {
     }
 
     /// Handles a received frame, without its length prefix.
-    pub fn on_frame(&mut self, now: Instant, connection: ConnectionId, frame: &Bytes) {
+    pub(crate) fn on_frame(&mut self, now: Instant, connection: ConnectionId, frame: &Bytes) {
         let Some(key) = self.by_connection.get(&connection).copied() else {
             return;
         };
@@ -143,14 +150,14 @@ impl<L: Copy + Ord> Peers<L> {
     }
 
     /// Handles a disconnect or a failed connection attempt.
-    pub fn on_closed(&mut self, now: Instant, connection: ConnectionId) {
+    pub(crate) fn on_closed(&mut self, now: Instant, connection: ConnectionId) {
         if let Some(key) = self.by_connection.remove(&connection) {
             self.lose(now, key, None);
         }
     }
 
     /// Fails timed-out calls, and reconnects channels whose backoff has passed.
-    pub fn on_timeout(&mut self, now: Instant) {
+    pub(crate) fn on_timeout(&mut self, now: Instant) {
         let due =
             |channel: &PeerChannel| channel.deadline().is_some_and(|deadline| deadline <= now);
         let ways: Vec<ChannelKey<L>> = self
@@ -176,7 +183,7 @@ impl<L: Copy + Ord> Peers<L> {
 
     /// Returns when [`Self::on_timeout`] is next due.
     #[must_use]
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.channels
             .values()
             .filter_map(PeerChannel::deadline)
@@ -184,7 +191,7 @@ impl<L: Copy + Ord> Peers<L> {
     }
 
     /// Returns the next action for the driver.
-    pub fn poll_output(&mut self) -> Option<PeerOutput> {
+    pub(crate) fn poll_output(&mut self) -> Option<PeerOutput> {
         self.outputs.pop_front()
     }
 
@@ -194,20 +201,22 @@ impl<L: Copy + Ord> Peers<L> {
     }
 
     /// Returns the next completed call.
-    pub fn poll_result(&mut self) -> Option<CallResult> {
+    pub(crate) fn poll_result(&mut self) -> Option<CallResult> {
         self.results.pop_front()
     }
 
     /// Returns whether a lane to a node is connected.
     #[must_use]
-    pub fn is_up(&self, node: NodeId, lane: L) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_up(&self, node: NodeId, lane: L) -> bool {
         let channel = self.channels.get(&(node, lane));
         channel.is_some_and(|channel| matches!(channel.state, State::Up { .. }))
     }
 
     /// Returns the number of queued and in-flight calls to a node on a lane.
     #[must_use]
-    pub fn pending(&self, node: NodeId, lane: L) -> usize {
+    #[cfg(test)]
+    pub(crate) fn pending(&self, node: NodeId, lane: L) -> usize {
         self.channels
             .get(&(node, lane))
             .map_or(0, |channel| channel.in_flight() + channel.waiting().0)
@@ -215,7 +224,8 @@ impl<L: Copy + Ord> Peers<L> {
 
     /// Returns whether a connection is one of these channels.
     #[must_use]
-    pub fn owns(&self, connection: ConnectionId) -> bool {
+    #[cfg(test)]
+    pub(crate) fn owns(&self, connection: ConnectionId) -> bool {
         self.by_connection.contains_key(&connection)
     }
 

@@ -20,7 +20,7 @@ use super::{Phase, Raft, config::RaftContext, error::RaftError, event::RaftEvent
 impl Raft {
     /// Returns whether this replica has found a voter set in its log or snapshot.
     #[must_use]
-    pub const fn is_founded(&self) -> bool {
+    pub(crate) const fn is_founded(&self) -> bool {
         self.membership.has_voters()
     }
 
@@ -44,7 +44,7 @@ impl Raft {
     }
 
     /// Reports that the identity requested by [`RaftEvent::Bootstrapping`] is durable.
-    pub fn identity_written(&mut self, cx: &mut RaftContext<'_>) {
+    pub(crate) fn identity_written(&mut self, cx: &mut RaftContext<'_>) {
         self.bootstrap.on_identity_written();
         self.maybe_finish_bootstrap(cx);
         self.finish(cx, Ok(()));

@@ -21,7 +21,7 @@ impl Raft {
     ///
     /// # Errors
     /// Nothing was appended, for the reason given.
-    pub fn append(
+    pub(crate) fn append(
         &mut self,
         cx: &mut RaftContext<'_>,
         records: Vec<Bytes>,
@@ -167,7 +167,12 @@ impl Raft {
     }
 
     /// Writes the host's state as of [`RaftEvent::SnapshotNeeded`]. Does nothing unless a snapshot at `at` was requested.
-    pub fn write_snapshot(&mut self, cx: &mut RaftContext<'_>, at: Offset, records: Vec<Bytes>) {
+    pub(crate) fn write_snapshot(
+        &mut self,
+        cx: &mut RaftContext<'_>,
+        at: Offset,
+        records: Vec<Bytes>,
+    ) {
         if !matches!(self.phase, Phase::Running) {
             return;
         }

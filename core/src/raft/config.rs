@@ -14,82 +14,86 @@ use super::voters::{Endpoint, ReplicaKey, VoterSet};
 
 /// The current time and the storage queue, passed to every method that may do I/O.
 #[derive(Debug)]
-pub struct RaftContext<'a> {
+pub(crate) struct RaftContext<'a> {
     /// The monotonic and the wall clock.
-    pub now: Now,
+    pub(crate) now: Now,
     /// The queue for file operations.
-    pub storage: &'a mut StorageQueue,
+    pub(crate) storage: &'a mut StorageQueue,
     /// Historical bugs switched on; always none in a release.
-    pub planted: PlantedSet,
+    pub(crate) planted: PlantedSet,
 }
 
 /// The identity of this replica. Votes are bound to it, so it must be durable (`meta.properties`) before the replica starts. Only
 /// a sole voter may start with a [new](RaftConfig::is_new_identity) identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LocalReplica {
+pub(crate) struct LocalReplica {
     /// The node and its metadata directory.
-    pub key: ReplicaKey,
+    pub(crate) key: ReplicaKey,
     /// Where that directory is (`metadata.log.dir`).
-    pub log_dir: LogDirId,
+    pub(crate) log_dir: LogDirId,
     /// The owner of this replica's file operations. The host routes its completions to
     /// [`Raft::on_completion`](super::Raft::on_completion).
-    pub owner: Owner,
+    pub(crate) owner: Owner,
 }
 
 /// Validates a metadata record; those on disk are checked before any election. The error explains why the record does not belong
 /// to `cluster_id`.
-pub type RecordCheck = fn(cluster_id: &str, record: &[u8]) -> Result<(), String>;
+pub(crate) type RecordCheck = fn(cluster_id: &str, record: &[u8]) -> Result<(), String>;
 
 /// The settings, by Kafka's names where it has them.
 #[derive(Clone, Debug)]
-pub struct RaftConfig {
+pub(crate) struct RaftConfig {
     /// The cluster that the log must belong to. A new node has `None` until [`Raft::join_cluster`](super::Raft::join_cluster).
-    pub cluster_id: Option<String>,
+    pub(crate) cluster_id: Option<String>,
     /// Seeds the draws of election timeouts; no two nodes may share it.
-    pub seed: [u8; 32],
+    pub(crate) seed: [u8; 32],
     /// Rejects a log that belongs to another cluster.
-    pub check_record: RecordCheck,
+    pub(crate) check_record: RecordCheck,
     /// `controller.quorum.voters`: the voter set until the log contains one.
-    pub voters: VoterSet,
+    pub(crate) voters: VoterSet,
     /// The first metadata records of a new cluster, committed by its first leader. If empty, a sole voter becomes leader
     /// immediately and its host appends them.
-    pub bootstrap_records: Vec<Bytes>,
+    pub(crate) bootstrap_records: Vec<Bytes>,
     /// The identity was generated in this start and is not on disk yet. A sole voter requests the write with
     /// [`RaftEvent::Bootstrapping`](super::RaftEvent::Bootstrapping), and rejects a directory that was already in use.
-    pub is_new_identity: bool,
+    pub(crate) is_new_identity: bool,
     /// The metadata log's entry in `recovery-point-offset-checkpoint`, or 0. Corruption below it is never treated as a torn tail.
-    pub recovery_point: i64,
+    pub(crate) recovery_point: i64,
     /// The clean-shutdown marker was found: the log ends at its recovery point.
-    pub clean: bool,
+    pub(crate) clean: bool,
     /// `metadata.log.segment.bytes`.
-    pub segment_bytes: u32,
+    pub(crate) segment_bytes: u32,
     /// `metadata.log.segment.ms`.
-    pub segment_ms: i64,
+    pub(crate) segment_ms: i64,
     /// `metadata.log.max.record.bytes.between.snapshots`.
-    pub max_record_bytes_between_snapshots: u64,
+    pub(crate) max_record_bytes_between_snapshots: u64,
     /// `metadata.log.max.snapshot.interval.ms`; 0 makes no snapshot because of time.
-    pub max_snapshot_interval_ms: u64,
+    pub(crate) max_snapshot_interval_ms: u64,
     /// `metadata.max.retention.bytes`; negative keeps any size.
-    pub max_retention_bytes: i64,
+    pub(crate) max_retention_bytes: i64,
     /// `metadata.max.retention.ms`; negative keeps for ever.
-    pub max_retention_ms: i64,
+    pub(crate) max_retention_ms: i64,
     /// `controller.quorum.election.timeout.ms`: a voter without a leader stands for election after one to two of these.
-    pub election_timeout_ms: u64,
+    pub(crate) election_timeout_ms: u64,
     /// `controller.quorum.election.backoff.max.ms`: the longest pause after a lost election.
-    pub election_backoff_max_ms: u64,
+    pub(crate) election_backoff_max_ms: u64,
     /// `controller.quorum.fetch.timeout.ms`: how long a follower waits for a Fetch response. A leader waits 1.5 times as long for
     /// fetches from a majority.
-    pub fetch_timeout_ms: u64,
+    pub(crate) fetch_timeout_ms: u64,
     /// `controller.quorum.request.timeout.ms`: how long a request waits for its response.
-    pub request_timeout_ms: u64,
+    pub(crate) request_timeout_ms: u64,
     /// `controller.quorum.retry.backoff.ms`: the delay before a failed request is retried.
-    pub retry_backoff_ms: u64,
+    pub(crate) retry_backoff_ms: u64,
 }
 
 impl RaftConfig {
     /// Makes the settings with Kafka's defaults.
     #[must_use]
-    pub const fn new(cluster_id: String, check_record: RecordCheck, voters: VoterSet) -> Self {
+    pub(crate) const fn new(
+        cluster_id: String,
+        check_record: RecordCheck,
+        voters: VoterSet,
+    ) -> Self {
         Self {
             cluster_id: Some(cluster_id),
             seed: [0; 32],

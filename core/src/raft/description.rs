@@ -43,7 +43,7 @@ pub struct ReplicaProgress {
 impl Raft {
     /// Returns the quorum as this replica sees it, if it leads.
     #[must_use]
-    pub fn describe_quorum(&self, now: Timestamp) -> Option<QuorumDescription> {
+    pub(crate) fn describe_quorum(&self, now: Timestamp) -> Option<QuorumDescription> {
         let Role::Leader(leader) = &self.role else {
             return None;
         };

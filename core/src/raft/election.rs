@@ -268,7 +268,7 @@ impl Raft {
 
     /// Returns the voters in the order of their ids.
     #[must_use]
-    pub const fn voters(&self) -> &VoterSet {
+    pub(crate) const fn voters(&self) -> &VoterSet {
         self.membership.voters()
     }
 

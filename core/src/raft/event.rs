@@ -9,7 +9,7 @@ use crate::{
 
 /// An event for the host, which must apply events in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RaftEvent {
+pub(crate) enum RaftEvent {
     /// A snapshot was loaded, and replaces all of the host's state.
     SnapshotLoaded {
         /// One past the last offset that it replaces.

@@ -172,7 +172,7 @@ impl Raft {
 
     /// Starts a clean shutdown and rejects further appends; [`RaftEvent::Closed`] follows once the log is durable. A leader first
     /// sends EndQuorumEpoch, so that the voters need not wait for a timeout.
-    pub fn close(&mut self, cx: &mut RaftContext<'_>) {
+    pub(crate) fn close(&mut self, cx: &mut RaftContext<'_>) {
         if !matches!(self.phase, Phase::Running) || !self.log.is_open() {
             self.lifecycle.begin_close(None);
             self.outbox.emit(RaftEvent::Closed);

@@ -18,15 +18,15 @@ use super::{
 ///
 /// Each incarnation starts at a random id, so that responses to an earlier incarnation match no request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct CallId(pub u64);
+pub(crate) struct CallId(pub(crate) u64);
 
 /// The host's id for an inbound request that awaits its response; unique within an incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PeerTicket(pub u64);
+pub(crate) struct PeerTicket(pub(crate) u64);
 
 /// A request will get no response, because the connection broke or could not be established.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LinkLost;
+pub(crate) struct LinkLost;
 
 /// The last entry of a log, by which logs are compared: first the epoch, then the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ pub struct LogPosition {
 
 /// A request to one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PeerRequest {
+pub(crate) enum PeerRequest {
     /// Requests a vote or a pre-vote.
     Vote(VoteRequest),
     /// Announces a new leader.
@@ -54,49 +54,49 @@ pub enum PeerRequest {
 
 /// A candidate's request for a vote or a pre-vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VoteRequest {
+pub(crate) struct VoteRequest {
     /// The cluster that the candidate belongs to, once it knows.
-    pub cluster_id: Option<String>,
+    pub(crate) cluster_id: Option<String>,
     /// The recipient; its directory id is zero if the candidate does not know it.
-    pub voter: Option<ReplicaKey>,
+    pub(crate) voter: Option<ReplicaKey>,
     /// The replica that requests the vote.
-    pub candidate: ReplicaKey,
+    pub(crate) candidate: ReplicaKey,
     /// The election's epoch; in a pre-vote, the candidate's current epoch.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// The candidate's last epoch and log end offset.
-    pub last: LogPosition,
+    pub(crate) last: LogPosition,
     /// A pre-vote is not binding and starts no epoch (KIP-996).
-    pub is_pre_vote: bool,
+    pub(crate) is_pre_vote: bool,
 }
 
 /// A leader's announcement of its epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BeginQuorumEpochRequest {
+pub(crate) struct BeginQuorumEpochRequest {
     /// The leader's cluster, once it knows.
-    pub cluster_id: Option<String>,
+    pub(crate) cluster_id: Option<String>,
     /// The intended recipient.
-    pub voter: Option<ReplicaKey>,
+    pub(crate) voter: Option<ReplicaKey>,
     /// The new leader's node id.
-    pub leader: NodeId,
+    pub(crate) leader: NodeId,
     /// The epoch that begins.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// The leader's listeners.
-    pub endpoints: Vec<Endpoint>,
+    pub(crate) endpoints: Vec<Endpoint>,
 }
 
 /// A leader's announcement that it has resigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EndQuorumEpochRequest {
+pub(crate) struct EndQuorumEpochRequest {
     /// The leader's cluster.
-    pub cluster_id: Option<String>,
+    pub(crate) cluster_id: Option<String>,
     /// The resigning leader.
-    pub leader: NodeId,
+    pub(crate) leader: NodeId,
     /// The epoch that ends.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// The preferred successors, longest log first.
-    pub preferred: Vec<ReplicaKey>,
+    pub(crate) preferred: Vec<ReplicaKey>,
     /// Where the leader listens.
-    pub endpoints: Vec<Endpoint>,
+    pub(crate) endpoints: Vec<Endpoint>,
 }
 
 /// A Fetch request for the metadata log.
@@ -120,19 +120,19 @@ pub struct FetchLogRequest {
 
 /// A request for one chunk of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FetchSnapshotRequest {
+pub(crate) struct FetchSnapshotRequest {
     /// The replica's cluster, once it knows.
-    pub cluster_id: Option<String>,
+    pub(crate) cluster_id: Option<String>,
     /// The fetching replica.
-    pub replica: ReplicaKey,
+    pub(crate) replica: ReplicaKey,
     /// The sender's current epoch.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// The snapshot to read.
-    pub snapshot: SnapshotId,
+    pub(crate) snapshot: SnapshotId,
     /// The byte position to read from.
-    pub position: u64,
+    pub(crate) position: u64,
     /// The size limit of the chunk.
-    pub max_bytes: u32,
+    pub(crate) max_bytes: u32,
 }
 
 /// A response, with the sender's current epoch and leader.
@@ -210,7 +210,7 @@ pub struct SnapshotPiece {
 impl PeerRequest {
     /// Returns the sender's cluster id, if the request has one.
     #[must_use]
-    pub fn cluster_id(&self) -> Option<&str> {
+    pub(crate) fn cluster_id(&self) -> Option<&str> {
         let cluster_id = match self {
             Self::Vote(request) => &request.cluster_id,
             Self::BeginQuorumEpoch(request) => &request.cluster_id,
@@ -223,7 +223,7 @@ impl PeerRequest {
 
     /// Returns an empty response body for this request's API.
     #[must_use]
-    pub fn empty_body(&self) -> ReplyBody {
+    pub(crate) fn empty_body(&self) -> ReplyBody {
         match self {
             Self::Vote(_) => ReplyBody::Vote { granted: false },
             Self::BeginQuorumEpoch(_) => ReplyBody::BeginQuorumEpoch,

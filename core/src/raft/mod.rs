@@ -116,16 +116,18 @@ use startup::Loading;
 use timing::Timing;
 
 pub(crate) use config::PeerSettings;
-pub use config::{LocalReplica, RaftConfig, RaftContext, RecordCheck};
+pub(crate) use config::{LocalReplica, RaftConfig, RaftContext};
 pub use description::{QuorumDescription, ReplicaProgress};
 pub(crate) use early_election::EarlyElection;
 pub use entry::BATCH_BYTES_MAX;
-pub use event::{AppendError, RaftEvent};
+pub use event::AppendError;
+pub(crate) use event::RaftEvent;
 pub(crate) use freshness::Freshness;
+pub(crate) use messages::{CallId, LinkLost, PeerRequest, PeerTicket};
+#[cfg(test)]
+pub(crate) use messages::{EndQuorumEpochRequest, VoteRequest};
 pub use messages::{
-    BeginQuorumEpochRequest, CallId, EndQuorumEpochRequest, FetchLogReply, FetchLogRequest,
-    FetchOutcome, FetchSnapshotRequest, LinkLost, LogPosition, PeerReply, PeerRequest, PeerTicket,
-    ReplyBody, SnapshotPiece, VoteRequest,
+    FetchLogReply, FetchLogRequest, FetchOutcome, LogPosition, PeerReply, ReplyBody, SnapshotPiece,
 };
 pub use probe::RaftProbe;
 pub use snapshot::SnapshotId;
@@ -134,7 +136,7 @@ pub use voters::{Endpoint, ReplicaKey, Voter, VoterSet};
 
 /// The replica of the metadata log on this node.
 #[derive(Debug)]
-pub struct Raft {
+pub(crate) struct Raft {
     config: RaftConfig,
     local: LocalReplica,
     peers: PeerSettings,
@@ -163,7 +165,7 @@ enum Phase {
 impl Raft {
     /// Makes a replica that has not started.
     #[must_use]
-    pub fn new(config: RaftConfig, local: LocalReplica) -> Self {
+    pub(crate) fn new(config: RaftConfig, local: LocalReplica) -> Self {
         let partition = MetadataLog::partition().to_string();
         let directory = FilePath::root(local.log_dir).join(&partition);
         let synced = (0, config.recovery_point);
@@ -189,7 +191,7 @@ impl Raft {
     }
 
     /// Handles the completion of one of this replica's file operations.
-    pub fn on_completion(&mut self, cx: &mut RaftContext<'_>, completion: Completion) {
+    pub(crate) fn on_completion(&mut self, cx: &mut RaftContext<'_>, completion: Completion) {
         if !matches!(self.phase, Phase::Failed { .. }) {
             let taken = self.route(cx, completion);
             self.finish(cx, taken);
@@ -198,7 +200,7 @@ impl Raft {
 
     /// Returns when [`Raft::on_timeout`] is next due.
     #[must_use]
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         if !matches!(self.phase, Phase::Running) {
             return None;
         }
@@ -221,7 +223,7 @@ impl Raft {
     }
 
     /// Handles all expired timers.
-    pub fn on_timeout(&mut self, cx: &mut RaftContext<'_>) {
+    pub(crate) fn on_timeout(&mut self, cx: &mut RaftContext<'_>) {
         if !matches!(self.phase, Phase::Running) {
             return;
         }
@@ -250,13 +252,13 @@ impl Raft {
     }
 
     /// Returns the next event for the host.
-    pub fn poll_event(&mut self) -> Option<RaftEvent> {
+    pub(crate) fn poll_event(&mut self) -> Option<RaftEvent> {
         self.outbox.poll_event()
     }
 
     /// Returns whether this replica is the leader and has emitted all previously committed records.
     #[must_use]
-    pub const fn is_leader(&self) -> bool {
+    pub(crate) const fn is_leader(&self) -> bool {
         matches!(self.phase, Phase::Running)
             && matches!(&self.role, Role::Leader(leader) if leader.announced().is_some())
             && !self.lifecycle.is_closing()
@@ -264,31 +266,31 @@ impl Raft {
 
     /// Returns the current epoch.
     #[must_use]
-    pub const fn epoch(&self) -> Epoch {
+    pub(crate) const fn epoch(&self) -> Epoch {
         self.election_store.latest().epoch
     }
 
     /// Returns the leader of the current epoch, if known.
     #[must_use]
-    pub const fn leader_id(&self) -> Option<NodeId> {
+    pub(crate) const fn leader_id(&self) -> Option<NodeId> {
         self.role.leader(self.local.key.id)
     }
 
     /// Returns whether this replica leads, or follows a leader that has not timed out.
     #[must_use]
-    pub const fn is_led(&self) -> bool {
+    pub(crate) const fn is_led(&self) -> bool {
         self.role.is_led()
     }
 
     /// Returns one past the last committed offset that this replica knows.
     #[must_use]
-    pub const fn high_watermark(&self) -> Offset {
+    pub(crate) const fn high_watermark(&self) -> Offset {
         self.commits.high_watermark()
     }
 
     /// Returns the flushed offset for `recovery-point-offset-checkpoint`.
     #[must_use]
-    pub fn recovery_point(&self) -> Offset {
+    pub(crate) fn recovery_point(&self) -> Offset {
         self.log.recovery_point()
     }
 

@@ -16,7 +16,7 @@ use crate::ids::{Epoch, Uuid};
 impl Raft {
     /// Handles a peer's request. [`Raft::poll_reply`] returns the response under the same ticket: immediately, once a vote is
     /// durable, or when a delayed fetch completes.
-    pub fn on_peer_request(
+    pub(crate) fn on_peer_request(
         &mut self,
         cx: &mut RaftContext<'_>,
         request: PeerRequest,
@@ -72,7 +72,7 @@ impl Raft {
     }
 
     /// Handles a response or a lost connection. Ignored unless the request is still in flight.
-    pub fn on_peer_reply(
+    pub(crate) fn on_peer_reply(
         &mut self,
         cx: &mut RaftContext<'_>,
         from: NodeId,
@@ -96,17 +96,17 @@ impl Raft {
     }
 
     /// Returns the next response to send.
-    pub fn poll_reply(&mut self) -> Option<(PeerTicket, PeerReply)> {
+    pub(crate) fn poll_reply(&mut self) -> Option<(PeerTicket, PeerReply)> {
         self.outbox.poll_reply()
     }
 
     /// Returns the next request to send, with its destination and the id to pass to [`Raft::on_peer_reply`].
-    pub fn poll_send(&mut self) -> Option<(NodeId, CallId, PeerRequest)> {
+    pub(crate) fn poll_send(&mut self) -> Option<(NodeId, CallId, PeerRequest)> {
         self.requests.poll_send()
     }
 
     /// Sets the cluster id, once it is committed and the host has persisted it.
-    pub fn join_cluster(&mut self, cluster_id: String) {
+    pub(crate) fn join_cluster(&mut self, cluster_id: String) {
         self.config.cluster_id.get_or_insert(cluster_id);
     }
 

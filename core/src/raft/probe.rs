@@ -32,7 +32,7 @@ pub struct RaftProbe {
 impl Raft {
     /// Returns each voter's flushed offset as the leader knows it, including its own. Empty in other roles.
     #[must_use]
-    pub fn counted_ends(&self) -> Vec<(NodeId, Offset)> {
+    pub(crate) fn counted_ends(&self) -> Vec<(NodeId, Offset)> {
         let Role::Leader(leader) = &self.role else {
             return Vec::new();
         };
@@ -41,7 +41,7 @@ impl Raft {
 
     /// Returns the replica's current state.
     #[must_use]
-    pub fn probe(&self) -> RaftProbe {
+    pub(crate) fn probe(&self) -> RaftProbe {
         let durable = self.election_store.durable();
         RaftProbe {
             role: self.role.name(),

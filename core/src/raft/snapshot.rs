@@ -37,7 +37,7 @@ impl SnapshotId {
 
     /// Returns the temporary name used while the file is written.
     #[must_use]
-    pub fn partial_file_name(self) -> String {
+    pub(crate) fn partial_file_name(self) -> String {
         format!("{self}{PARTIAL_SUFFIX}")
     }
 

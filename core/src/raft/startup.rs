@@ -90,7 +90,7 @@ impl Loading {
 
 impl Raft {
     /// Starts to load the metadata directory. Events report the outcome.
-    pub fn start(&mut self, cx: &mut RaftContext<'_>) {
+    pub(crate) fn start(&mut self, cx: &mut RaftContext<'_>) {
         if !matches!(self.phase, Phase::New) {
             return;
         }

@@ -130,13 +130,13 @@ impl VoterSet {
 
     /// Returns whether every voter's directory is known, as a voters record demands.
     #[must_use]
-    pub fn all_directories_known(&self) -> bool {
+    pub(crate) fn all_directories_known(&self) -> bool {
         self.voters.values().all(|voter| voter.directory.is_some())
     }
 
     /// Returns the set with the directory of `replica` filled in, if that node is a voter of unknown directory.
     #[must_use]
-    pub fn with_directory_of(mut self, replica: ReplicaKey) -> Self {
+    pub(crate) fn with_directory_of(mut self, replica: ReplicaKey) -> Self {
         if let Some(voter) = self.voters.get_mut(&replica.id) {
             voter.directory.get_or_insert(replica.directory);
         }

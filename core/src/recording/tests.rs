@@ -46,6 +46,7 @@ fn config() -> BrokerConfig {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn entries() -> Vec<Entry> {
     let now = NOW;
     let connection = ConnectionId::dialled(3);

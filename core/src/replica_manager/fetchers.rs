@@ -143,12 +143,9 @@ impl ReplicaManager {
         env: &Env<'_>,
     ) -> Option<(u64, AlterPartitionRequestData)> {
         let epoch = env.cluster().broker_epoch()?;
-        let proposals = self.isr_proposals.poll_limited(
-            env.io.now.instant,
-            self.node_id,
-            epoch,
-            env.io.planted,
-        )?;
+        let proposals =
+            self.isr_proposals
+                .poll(env.io.now.instant, self.node_id, epoch, env.io.planted)?;
         Some((
             proposals.number,
             wire::alter_request(self.node_id, epoch, &proposals),

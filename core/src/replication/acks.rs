@@ -54,14 +54,14 @@ pub struct Accepted {
 
 /// Waiting appends of one partition, in offset order.
 #[derive(Debug, Default)]
-pub struct ParkedAcks {
+pub(crate) struct ParkedAcks {
     leader: VecDeque<(Accepted, AckToken)>,
     all: VecDeque<(Accepted, AckToken)>,
 }
 
 impl ParkedAcks {
     /// Parks an append; nothing happens for acks=0.
-    pub fn park(&mut self, acks: Acks, accepted: Accepted, token: AckToken) {
+    pub(crate) fn park(&mut self, acks: Acks, accepted: Accepted, token: AckToken) {
         let queue = match acks {
             Acks::None => return,
             Acks::Leader | Acks::Coordinator => &mut self.leader,
@@ -79,7 +79,7 @@ impl ParkedAcks {
     }
 
     /// Takes the oldest append that can be acknowledged. The leader has stored all records below `stored_end`.
-    pub fn pop_done(
+    pub(crate) fn pop_done(
         &mut self,
         stored_end: Offset,
         high_watermark: Offset,
@@ -94,7 +94,7 @@ impl ParkedAcks {
     }
 
     /// Takes the newest append with a record at or above `offset`, so that the caller can fail it.
-    pub fn pop_undone(&mut self, offset: Offset) -> Option<AckToken> {
+    pub(crate) fn pop_undone(&mut self, offset: Offset) -> Option<AckToken> {
         let pop = |queue: &mut VecDeque<(Accepted, AckToken)>| {
             queue
                 .back()
@@ -108,13 +108,15 @@ impl ParkedAcks {
 
     /// Returns how many appends wait.
     #[must_use]
-    pub fn len(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
         self.leader.len() + self.all.len()
     }
 
     /// Returns whether no append waits.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }

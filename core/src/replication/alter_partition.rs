@@ -18,48 +18,48 @@ const RETRY_PAUSE_MS: u64 = 50;
 
 /// One partition of an AlterPartition request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionAlteration {
+pub(crate) struct PartitionAlteration {
     /// The partition's local slot.
-    pub slot: SlotId,
+    pub(crate) slot: SlotId,
     /// The topic id and partition index.
-    pub partition: TopicIdPartition,
+    pub(crate) partition: TopicIdPartition,
     /// The change; the leader recovery state is always RECOVERED.
-    pub proposal: IsrProposal,
+    pub(crate) proposal: IsrProposal,
 }
 
 /// An AlterPartition request to be sent to the active controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AlterPartitionCall {
+pub(crate) struct AlterPartitionCall {
     /// The request number, passed back with the response.
-    pub number: u64,
+    pub(crate) number: u64,
     /// The proposed changes, one per partition.
-    pub alterations: Vec<PartitionAlteration>,
+    pub(crate) alterations: Vec<PartitionAlteration>,
 }
 
 /// One partition of an AlterPartition response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartitionAltered {
+pub(crate) struct PartitionAltered {
     /// The topic id and partition index.
-    pub partition: TopicIdPartition,
+    pub(crate) partition: TopicIdPartition,
     /// The error, or none.
-    pub error: ErrorCode,
+    pub(crate) error: ErrorCode,
     /// The leader epoch that the controller knows.
-    pub leader_epoch: Epoch,
+    pub(crate) leader_epoch: Epoch,
     /// The partition epoch after the change.
-    pub partition_epoch: i32,
+    pub(crate) partition_epoch: i32,
 }
 
 /// The final result of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SettledProposal {
+pub(crate) struct SettledProposal {
     /// The partition's local slot.
-    pub slot: SlotId,
+    pub(crate) slot: SlotId,
     /// The proposal that this result belongs to.
-    pub id: ProposalId,
+    pub(crate) id: ProposalId,
     /// Whether the change was applied.
-    pub response: IsrResponse,
+    pub(crate) response: IsrResponse,
     /// The controller's error code.
-    pub error: ErrorCode,
+    pub(crate) error: ErrorCode,
 }
 
 /// The number and the proposals of the request in flight.
@@ -67,7 +67,7 @@ type InFlight = (u64, BTreeMap<TopicIdPartition, (SlotId, ProposalId)>);
 
 /// All proposals of this broker.
 #[derive(Debug, Default)]
-pub struct IsrProposals {
+pub(crate) struct IsrProposals {
     waiting: BTreeMap<SlotId, (TopicIdPartition, IsrProposal)>,
     in_flight: Option<InFlight>,
     retry_at: Option<Instant>,
@@ -76,27 +76,23 @@ pub struct IsrProposals {
 
 impl IsrProposals {
     /// Queues a proposal, replacing any older one for the same partition.
-    pub fn submit(&mut self, slot: SlotId, partition: TopicIdPartition, proposal: IsrProposal) {
+    pub(crate) fn submit(
+        &mut self,
+        slot: SlotId,
+        partition: TopicIdPartition,
+        proposal: IsrProposal,
+    ) {
         self.waiting.insert(slot, (partition, proposal));
     }
 
     /// Drops the proposal of a partition that no longer leads or was deleted.
-    pub fn withdraw(&mut self, slot: SlotId) {
+    pub(crate) fn withdraw(&mut self, slot: SlotId) {
         self.waiting.remove(&slot);
     }
 
     /// Returns the next request for this node and broker epoch; `None` while one is in flight.
-    pub fn poll(
-        &mut self,
-        now: Instant,
-        local: NodeId,
-        broker_epoch: i64,
-    ) -> Option<AlterPartitionCall> {
-        self.poll_limited(now, local, broker_epoch, PlantedSet::NONE)
-    }
-
     #[inline]
-    pub(crate) fn poll_limited(
+    pub(crate) fn poll(
         &mut self,
         now: Instant,
         local: NodeId,
@@ -146,7 +142,7 @@ impl IsrProposals {
     }
 
     /// Handles a response: a top-level error or per-partition results. Unresolved proposals are retried.
-    pub fn on_response(
+    pub(crate) fn on_response(
         &mut self,
         now: Instant,
         number: u64,
@@ -187,7 +183,7 @@ impl IsrProposals {
     }
 
     /// Handles a request that got no response, and so may or may not have been applied.
-    pub fn on_failed(&mut self, now: Instant, number: u64) {
+    pub(crate) fn on_failed(&mut self, now: Instant, number: u64) {
         if self
             .in_flight
             .take_if(|(known, _)| *known == number)
@@ -199,7 +195,7 @@ impl IsrProposals {
 
     /// Returns when [`IsrProposals::poll`] is due for a retry.
     #[must_use]
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let is_waiting = self.in_flight.is_none() && !self.waiting.is_empty();
         self.retry_at.filter(|_| is_waiting)
     }
@@ -269,10 +265,18 @@ mod tests {
             partition,
             proposal,
         );
-        let call = proposals.poll(now, NodeId(1), 1).unwrap();
+        let call = proposals.poll(now, NodeId(1), 1, PlantedSet::NONE).unwrap();
         proposals.on_response(now, call.number, Err(ErrorCode::NotController));
-        assert!(proposals.poll(now, NodeId(1), 1).is_none());
+        assert!(
+            proposals
+                .poll(now, NodeId(1), 1, PlantedSet::NONE)
+                .is_none()
+        );
         let later = now.plus_millis(RETRY_PAUSE_MS);
-        assert!(proposals.poll(later, NodeId(1), 1).is_some());
+        assert!(
+            proposals
+                .poll(later, NodeId(1), 1, PlantedSet::NONE)
+                .is_some()
+        );
     }
 }

@@ -168,7 +168,7 @@ impl Fetcher {
     }
 
     /// Removes a partition.
-    pub fn unfollow(&mut self, slot: SlotId) {
+    pub(crate) fn unfollow(&mut self, slot: SlotId) {
         let Some(partition) = self.followed.remove(&slot) else {
             return;
         };
@@ -321,7 +321,7 @@ impl Fetcher {
     }
 
     /// Handles a Fetch response. Ignores it unless its request is in flight.
-    pub fn on_fetched(
+    pub(crate) fn on_fetched(
         &mut self,
         now: Instant,
         number: u64,
@@ -380,7 +380,7 @@ impl Fetcher {
     }
 
     /// Handles a Fetch that got no response.
-    pub fn on_failed(&mut self, now: Instant, number: u64) {
+    pub(crate) fn on_failed(&mut self, now: Instant, number: u64) {
         if self.in_flight == Some(number) {
             self.in_flight = None;
             self.session.reset();
@@ -389,7 +389,7 @@ impl Fetcher {
     }
 
     /// Completes a ListOffsets request, successful or not, and returns its partition and query.
-    pub fn on_offset(&mut self, number: u64) -> Option<(SlotId, LeaderOffsetQuery)> {
+    pub(crate) fn on_offset(&mut self, number: u64) -> Option<(SlotId, LeaderOffsetQuery)> {
         self.queries.remove(&number)
     }
 

@@ -7,7 +7,7 @@ use crate::{ids::NodeId, time::Instant};
 
 /// Assigns each follower partition to its leader's fetcher.
 #[derive(Debug)]
-pub struct Fetchers {
+pub(crate) struct Fetchers {
     config: ReplicationConfig,
     by_leader: BTreeMap<NodeId, Fetcher>,
     leaders: BTreeMap<SlotId, NodeId>,
@@ -16,7 +16,7 @@ pub struct Fetchers {
 impl Fetchers {
     /// Makes an empty set.
     #[must_use]
-    pub const fn new(config: ReplicationConfig) -> Self {
+    pub(crate) const fn new(config: ReplicationConfig) -> Self {
         Self {
             config,
             by_leader: BTreeMap::new(),
@@ -25,7 +25,7 @@ impl Fetchers {
     }
 
     /// Moves a partition to a leader's fetcher.
-    pub fn follow(&mut self, slot: SlotId, partition: TopicIdPartition, leader: NodeId) {
+    pub(crate) fn follow(&mut self, slot: SlotId, partition: TopicIdPartition, leader: NodeId) {
         self.unfollow(slot);
         self.leaders.insert(slot, leader);
         self.by_leader
@@ -35,7 +35,7 @@ impl Fetchers {
     }
 
     /// Stops fetching for a partition.
-    pub fn unfollow(&mut self, slot: SlotId) {
+    pub(crate) fn unfollow(&mut self, slot: SlotId) {
         let Some(leader) = self.leaders.remove(&slot) else {
             return;
         };
@@ -46,7 +46,7 @@ impl Fetchers {
     }
 
     /// Records that a partition's readiness may have changed.
-    pub fn wake(&mut self, slot: SlotId) {
+    pub(crate) fn wake(&mut self, slot: SlotId) {
         if let Some(leader) = self.leaders.get(&slot)
             && let Some(fetcher) = self.by_leader.get_mut(leader)
         {
@@ -59,7 +59,7 @@ impl Fetchers {
     }
 
     /// Returns the next request to any leader.
-    pub fn poll(
+    pub(crate) fn poll(
         &mut self,
         now: Instant,
         mut readiness: impl FnMut(SlotId) -> Readiness,
@@ -70,12 +70,13 @@ impl Fetchers {
     }
 
     /// Returns the fetcher that handles a leader's responses.
-    pub fn fetcher(&mut self, leader: NodeId) -> Option<&mut Fetcher> {
+    pub(crate) fn fetcher(&mut self, leader: NodeId) -> Option<&mut Fetcher> {
         self.by_leader.get_mut(&leader)
     }
 
     /// Returns the leaders to which this broker needs a connection.
-    pub fn leaders(&self) -> impl Iterator<Item = NodeId> {
+    #[cfg(test)]
+    pub(crate) fn leaders(&self) -> impl Iterator<Item = NodeId> {
         let fetchers = self.by_leader.iter();
         fetchers
             .filter(|(_, fetcher)| !fetcher.is_empty())
@@ -84,7 +85,7 @@ impl Fetchers {
 
     /// Returns when [`Fetchers::poll`] is next due without new input.
     #[must_use]
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.by_leader.values().filter_map(Fetcher::deadline).min()
     }
 }

@@ -24,20 +24,20 @@ pub enum Reader {
 
 /// One partition of a Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FetchClaim {
+pub(crate) struct FetchClaim {
     /// The sender of the request.
-    pub reader: Reader,
+    pub(crate) reader: Reader,
     /// The reader's current leader epoch, if sent.
-    pub current_leader_epoch: Option<Epoch>,
+    pub(crate) current_leader_epoch: Option<Epoch>,
     /// The first offset to read.
-    pub fetch_offset: Offset,
+    pub(crate) fetch_offset: Offset,
     /// The epoch of the record before the fetch offset, if sent.
-    pub last_fetched_epoch: Option<Epoch>,
+    pub(crate) last_fetched_epoch: Option<Epoch>,
 }
 
 /// How to respond to a valid fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FetchGrant {
+pub(crate) enum FetchGrant {
     /// Records below this offset may be read.
     Read {
         /// The exclusive upper bound.
@@ -91,7 +91,7 @@ impl Partition {
     ///
     /// # Errors
     /// This replica cannot serve the reader, epoch or offset.
-    pub fn check_fetch(
+    pub(crate) fn check_fetch(
         &self,
         claim: &FetchClaim,
         planted: PlantedSet,
@@ -161,7 +161,7 @@ impl Partition {
     ///
     /// # Errors
     /// One side has a stale epoch, or this replica cannot serve the request.
-    pub fn check_epoch(
+    pub(crate) fn check_epoch(
         &self,
         known: Option<Epoch>,
         leader_only: bool,
@@ -209,7 +209,7 @@ impl Partition {
     /// # Errors
     /// A new leader rejects clients until its high watermark reaches the start of its epoch, since the latest offset could
     /// otherwise go backwards (KIP-207).
-    pub fn latest_offset(
+    pub(crate) fn latest_offset(
         &self,
         known: Option<Epoch>,
         for_client: bool,

@@ -40,7 +40,7 @@ pub struct FetchPosition {
 impl FetchPosition {
     /// Returns whether two positions are equal apart from the high watermark.
     #[must_use]
-    pub fn requests_the_same(&self, other: &Self) -> bool {
+    pub(crate) fn requests_the_same(&self, other: &Self) -> bool {
         Self {
             high_watermark: 0,
             ..*self

@@ -42,7 +42,7 @@ pub struct IsrProposal {
 
 /// The controller's final response to a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IsrResponse {
+pub(crate) enum IsrResponse {
     /// The ISR is as proposed, as of this partition epoch.
     Accepted {
         /// The partition epoch after the change.

@@ -54,7 +54,7 @@ impl KnownBrokers {
 
     /// Returns whether the broker may join an ISR with this broker epoch.
     #[must_use]
-    pub fn is_eligible(&self, node: NodeId, broker_epoch: i64) -> bool {
+    pub(crate) fn is_eligible(&self, node: NodeId, broker_epoch: i64) -> bool {
         self.brokers
             .get(&node)
             .is_some_and(|broker| broker.is_active && broker.epoch == broker_epoch)

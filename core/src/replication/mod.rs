@@ -40,37 +40,43 @@ pub mod wire;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use acks::{Accepted, AckToken, Acks, ParkedAcks};
-pub use alter_partition::{
-    AlterPartitionCall, IsrProposals, PartitionAlteration, PartitionAltered, SettledProposal,
+pub(crate) use acks::ParkedAcks;
+pub use acks::{Accepted, AckToken, Acks};
+pub(crate) use alter_partition::{
+    AlterPartitionCall, IsrProposals, PartitionAltered, SettledProposal,
 };
 pub use config::ReplicationConfig;
 pub use divergence::EpochEnd;
 pub use effects::{Effects, ForeignDirectory};
-pub use fetch_sessions::{
-    FetchContext, FetchSessions, ReadPartition, SessionError, SessionRequest, SessionResponse,
+#[cfg(test)]
+pub(crate) use fetch_sessions::SessionResponse;
+pub(crate) use fetch_sessions::{
+    FetchContext, FetchSessions, ReadPartition, SessionError, SessionRequest,
 };
 pub use fetcher::{
     Delivery, Fetcher, FetcherRequest, LeaderOffsetRequest, ReplicaFetchPartition,
     ReplicaFetchRequest, ReplicaFetchResponse,
 };
-pub use fetchers::Fetchers;
-pub use fetching::{FetchClaim, FetchGrant, FetchRejection, Reader};
+pub(crate) use fetchers::Fetchers;
+pub(crate) use fetching::{FetchClaim, FetchGrant};
+pub use fetching::{FetchRejection, Reader};
 pub use following::{FetchPosition, FetchedPartition, LeaderOffset, LeaderOffsetQuery, Readiness};
-pub use isr::{IsrMember, IsrProposal, IsrResponse, ProposalId};
+pub(crate) use isr::IsrResponse;
+pub use isr::{IsrMember, IsrProposal, ProposalId};
 pub use known_brokers::{KnownBroker, KnownBrokers};
 pub use leadership::{LeaderAssignment, Leadership};
 pub use new_partition::NewPartition;
 pub use outcome::Outcome;
+pub(crate) use partition::PartitionAction;
 pub(crate) use partition::SequencedBatch;
 pub use partition::{
-    Acknowledged, AppendFailure, AppendRejection, FlushPolicy, Partition, PartitionAction,
-    PartitionState,
+    Acknowledged, AppendFailure, AppendRejection, FlushPolicy, Partition, PartitionState,
 };
 pub(crate) use partition::{Elections, Freshness, Tiers};
 pub(crate) use partitions::SlotScan;
 pub use partitions::{Context, Partitions};
-pub use progress::{FollowerFetch, FollowerProgress};
+pub(crate) use progress::FollowerFetch;
+pub use progress::FollowerProgress;
 pub use read_replica::{ReadableReplica, preferred_read_replica};
 pub(crate) use remote_reader::{MISSING_BLOCKS_MAX, RemoteRead};
 pub use settings::TopicSettings;

@@ -7,15 +7,15 @@ use crate::{
 
 /// A follower's validated fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FollowerFetch {
+pub(crate) struct FollowerFetch {
     /// The follower's broker id.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// The follower's broker epoch, -1 where its version of Fetch does not carry it (KIP-903).
-    pub broker_epoch: i64,
+    pub(crate) broker_epoch: i64,
     /// The follower has stored all records below this offset as its flush policy requires.
-    pub fetch_offset: Offset,
+    pub(crate) fetch_offset: Offset,
     /// The follower's log start.
-    pub log_start: Offset,
+    pub(crate) log_start: Offset,
 }
 
 /// The leader's view of one follower. It is reset in every leader epoch, since a replica that was removed, wiped and added again

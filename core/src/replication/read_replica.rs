@@ -22,7 +22,7 @@ pub struct ReadableReplica<'a> {
 impl Leadership {
     /// Returns the followers that may serve a consumer at this offset. A follower outside the ISR may lag for ever, and one
     /// that does not hold the offset cannot serve it.
-    pub fn readable_followers(
+    pub(crate) fn readable_followers(
         &self,
         fetch_offset: Offset,
     ) -> impl Iterator<Item = (NodeId, &FollowerProgress)> {

@@ -24,7 +24,7 @@ use crate::{
 /// The version of Fetch that followers send.
 pub const FETCH: i16 = 18;
 /// The version of ListOffsets that followers send.
-pub const LIST_OFFSETS: i16 = 11;
+pub(crate) const LIST_OFFSETS: i16 = 11;
 
 /// ListOffsets' timestamp for the log end.
 const LATEST: i64 = -1;
@@ -161,7 +161,7 @@ fn code(code: i16) -> ErrorCode {
 
 /// Builds a ListOffsets request for one partition.
 #[must_use]
-pub fn offset_request(
+pub(crate) fn offset_request(
     follower: &Follower,
     topic: &TopicName,
     request: &LeaderOffsetRequest,
@@ -192,7 +192,7 @@ pub fn offset_request(
 ///
 /// # Errors
 /// The leader's error code.
-pub fn offset_response(response: &ListOffsetsResponseData) -> Result<Offset, ErrorCode> {
+pub(crate) fn offset_response(response: &ListOffsetsResponseData) -> Result<Offset, ErrorCode> {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let partition = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
     match code(partition.error_code) {
@@ -203,7 +203,7 @@ pub fn offset_response(response: &ListOffsetsResponseData) -> Result<Offset, Err
 
 /// Builds an AlterPartition request.
 #[must_use]
-pub fn alter_request(
+pub(crate) fn alter_request(
     node: NodeId,
     broker_epoch: i64,
     request: &AlterPartitionCall,
@@ -241,7 +241,7 @@ pub fn alter_request(
 ///
 /// # Errors
 /// The top-level error code.
-pub fn alter_response(
+pub(crate) fn alter_response(
     response: &AlterPartitionResponseData,
 ) -> Result<Vec<PartitionAltered>, ErrorCode> {
     let whole = code(response.error_code);

@@ -9,7 +9,7 @@ use super::{FileId, FileOp, FilePath, Generation, OpId, Owner, StorageFault, Sto
 ///
 /// The owner passes completions to [`AtomicFile::on_completion`] until the new content is durable.
 #[derive(Debug)]
-pub struct AtomicFile {
+pub(crate) struct AtomicFile {
     owner: Owner,
     path: FilePath,
     temporary: FilePath,
@@ -33,13 +33,18 @@ enum Step {
 
 impl AtomicFile {
     /// Starts to replace `path` by `content`.
-    pub fn start(storage: &mut StorageQueue, owner: Owner, path: FilePath, content: Bytes) -> Self {
+    pub(crate) fn start(
+        storage: &mut StorageQueue,
+        owner: Owner,
+        path: FilePath,
+        content: Bytes,
+    ) -> Self {
         let temporary = Self::temporary(&path);
         Self::start_under(storage, owner, path, temporary, content)
     }
 
     /// Starts to replace `path` with `content`, using the file `temporary` in the same directory.
-    pub fn start_under(
+    pub(crate) fn start_under(
         storage: &mut StorageQueue,
         owner: Owner,
         path: FilePath,
@@ -69,7 +74,7 @@ impl AtomicFile {
     ///
     /// A crash may leave the file missing, empty or torn. The reader must treat all three as missing, which is safe only while no
     /// other data depends on the file.
-    pub fn start_first(
+    pub(crate) fn start_first(
         storage: &mut StorageQueue,
         owner: Owner,
         path: FilePath,
@@ -82,19 +87,19 @@ impl AtomicFile {
 
     /// Returns the path of the temporary file. A stale one is harmless.
     #[must_use]
-    pub fn temporary(path: &FilePath) -> FilePath {
+    pub(crate) fn temporary(path: &FilePath) -> FilePath {
         path.parent().join(&format!("{}.tmp", path.name()))
     }
 
     /// Returns whether a completion belongs to this replacement.
     #[must_use]
-    pub fn awaits(&self, id: OpId) -> bool {
+    pub(crate) fn awaits(&self, id: OpId) -> bool {
         self.waiting_for == id
     }
 
     /// Returns the file being replaced.
     #[must_use]
-    pub const fn path(&self) -> &FilePath {
+    pub(crate) const fn path(&self) -> &FilePath {
         &self.path
     }
 
@@ -102,7 +107,7 @@ impl AtomicFile {
     ///
     /// # Errors
     /// Returns the fault that stopped the replacement; the old content is still in place or already replaced.
-    pub fn on_completion(
+    pub(crate) fn on_completion(
         &mut self,
         storage: &mut StorageQueue,
         completion: Completion,
@@ -193,7 +198,7 @@ impl AtomicFile {
 
 /// Reads a whole small file.
 #[derive(Debug)]
-pub struct ReadFile {
+pub(crate) struct ReadFile {
     owner: Owner,
     file: FileId,
     waiting_for: OpId,
@@ -203,7 +208,7 @@ pub struct ReadFile {
 
 /// The state of a [`ReadFile`] after a completion.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReadProgress {
+pub(crate) enum ReadProgress {
     /// Another completion is needed.
     Pending,
     /// The file does not exist.
@@ -216,7 +221,12 @@ pub enum ReadProgress {
 
 impl ReadFile {
     /// Starts to read `path`, of at most `len_max` bytes.
-    pub fn start(storage: &mut StorageQueue, owner: Owner, path: FilePath, len_max: u32) -> Self {
+    pub(crate) fn start(
+        storage: &mut StorageQueue,
+        owner: Owner,
+        path: FilePath,
+        len_max: u32,
+    ) -> Self {
         let file = storage.new_file();
         let waiting_for = storage.submit(
             owner,
@@ -242,7 +252,7 @@ impl ReadFile {
 
     /// Returns whether a completion belongs to this read.
     #[must_use]
-    pub fn awaits(&self, id: OpId) -> bool {
+    pub(crate) fn awaits(&self, id: OpId) -> bool {
         self.waiting_for == id
     }
 
@@ -250,7 +260,7 @@ impl ReadFile {
     ///
     /// # Errors
     /// Returns the fault of the storage; a missing file is a result, not a fault.
-    pub fn on_completion(
+    pub(crate) fn on_completion(
         &mut self,
         storage: &mut StorageQueue,
         completion: Completion,

@@ -26,7 +26,7 @@ mod part;
 mod record_buffer;
 mod record_write;
 
-pub use atomic_file::{AtomicFile, ReadFile, ReadProgress};
+pub(crate) use atomic_file::{AtomicFile, ReadFile, ReadProgress};
 pub use link_counts::LinkCounts;
 pub use op::{
     Completion, DirEntry, EntryKind, FaultKind, FileOp, OpResult, StorageFault, StorageOp,
@@ -135,7 +135,7 @@ pub struct Owner(pub u32);
 
 impl Owner {
     /// Discards the completion, as for a close or a best-effort removal.
-    pub const NOBODY: Self = Self(0);
+    pub(crate) const NOBODY: Self = Self(0);
 
     /// The metadata log. The quorum loses its leader if these operations queue behind those of the partitions.
     pub const METADATA: Self = Self(1);

@@ -15,7 +15,7 @@ pub struct Head {
 
 impl Head {
     /// A head of length zero.
-    pub const EMPTY: Self = Self {
+    pub(crate) const EMPTY: Self = Self {
         bytes: [0; 64],
         len: 0,
     };

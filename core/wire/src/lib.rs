@@ -5,11 +5,7 @@
 //!
 //! This crate is internal: any release may change what `seedlog-client` does not re-export.
 
-#![allow(
-    missing_docs,
-    rustdoc::private_intra_doc_links,
-    reason = "an internal crate"
-)]
+#![expect(missing_docs, reason = "an internal crate")]
 
 pub mod batch;
 pub mod client;

@@ -75,6 +75,7 @@ impl From<RequestError> for Error {
         match error {
             RequestError::TimedOut(None) => Self::TimedOut("no response".to_owned()),
             RequestError::TimedOut(Some(last)) => Self::TimedOut(format!("last error: {last}")),
+            RequestError::Unencodable(_) => Self::Invalid(error.to_string()),
             error => Self::Request(error),
         }
     }

@@ -2,11 +2,7 @@
 //!
 //! This crate is internal: any release may change it.
 
-#![allow(
-    missing_docs,
-    rustdoc::private_intra_doc_links,
-    reason = "an internal crate"
-)]
+#![expect(missing_docs, reason = "an internal crate")]
 #![expect(
     unnameable_types,
     missing_debug_implementations,

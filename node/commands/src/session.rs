@@ -115,7 +115,10 @@ impl<'a> Session<'a> {
     }
 
     /// Like [`Self::call`], for a command that must know whether an earlier attempt may have taken effect.
-    pub async fn call_counted(&mut self, call: AdminCall) -> Result<CallOutcome, CommandError> {
+    pub(crate) async fn call_counted(
+        &mut self,
+        call: AdminCall,
+    ) -> Result<CallOutcome, CommandError> {
         let is_write = is_write(&call);
         self.run(call, is_write).await
     }

@@ -2,11 +2,7 @@
 //!
 //! This crate is internal: any release may change what the package `seedlog` does not re-export.
 
-#![allow(
-    missing_docs,
-    rustdoc::private_intra_doc_links,
-    reason = "an internal crate"
-)]
+#![expect(missing_docs, reason = "an internal crate")]
 
 pub mod client;
 mod clock;

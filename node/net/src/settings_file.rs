@@ -70,7 +70,7 @@ pub fn entries(text: &str) -> Result<Vec<Entry>, String> {
 
 /// Returns whether a name is made of words in one case. Base64 mixes the cases, and so do most passwords.
 #[must_use]
-pub fn has_settings_form(name: &str) -> bool {
+pub(crate) fn has_settings_form(name: &str) -> bool {
     // The user chooses the names of listeners and config providers.
     let mut prefixes = SECURITY_PREFIXES.iter().chain(&["config.providers."]);
     let has_one_case = name == name.to_ascii_lowercase() || name == name.to_ascii_uppercase();

@@ -26,6 +26,11 @@ pub fn read_text(path: &Path) -> io::Result<String> {
     })
 }
 
+/// Reads a file whose comments may be in any encoding. The caller tests each value that matters with [`is_garbled`].
+pub fn read_lossy(path: &Path) -> io::Result<String> {
+    read(path, |_| None)
+}
+
 /// Reads a properties file, whose comments may be in any encoding.
 pub fn read_properties(path: &Path) -> io::Result<String> {
     read(path, |text| {

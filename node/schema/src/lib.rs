@@ -4,8 +4,6 @@
 //!
 //! This crate is internal: any release may change it.
 
-#![allow(rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 mod avro;
 mod json;
 mod limits;
@@ -17,9 +15,10 @@ mod verdict;
 
 use serde_json::Value;
 
+pub(crate) use self::limits::DEPTH_MAX;
 use self::numbers::Rounded;
 pub use self::{
-    limits::{DEPTH_MAX, SCHEMA_BYTES_MAX, STACK_BYTES},
+    limits::{SCHEMA_BYTES_MAX, STACK_BYTES},
     verdict::{Error, Incompatibility},
 };
 

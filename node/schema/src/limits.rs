@@ -6,7 +6,7 @@ use crate::Error;
 pub const SCHEMA_BYTES_MAX: usize = 1_000_000;
 
 /// The nesting limit of brackets and braces in a schema's text.
-pub const DEPTH_MAX: usize = 100;
+pub(crate) const DEPTH_MAX: usize = 100;
 
 /// The same limit for Avro, whose text takes four levels for each optional record.
 const AVRO_DEPTH_MAX: usize = 4 * DEPTH_MAX;

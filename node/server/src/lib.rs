@@ -2,11 +2,7 @@
 //!
 //! This crate is internal: any release may change what the package `seedlog` does not re-export.
 
-#![allow(
-    missing_docs,
-    rustdoc::private_intra_doc_links,
-    reason = "an internal crate"
-)]
+#![expect(missing_docs, reason = "an internal crate")]
 
 /// Replaces the macro from which `tracing` takes an event's target. Log filters and JSON logs use the paths `seedlog::…`.
 macro_rules! module_path {
@@ -25,9 +21,9 @@ macro_rules! module_path {
 mod cgroup;
 pub mod client;
 pub mod config;
-#[warn(missing_docs, rustdoc::private_intra_doc_links)]
+#[warn(missing_docs)]
 pub mod embedded;
-#[warn(missing_docs, rustdoc::private_intra_doc_links)]
+#[warn(missing_docs)]
 pub mod faults;
 pub mod files;
 pub mod logging;

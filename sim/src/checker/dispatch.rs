@@ -91,7 +91,7 @@ impl Checkers {
     }
 
     /// Passes an event to the reference model and the checkers.
-    pub fn see(&mut self, moment: Moment, seen: &Seen<'_>) {
+    pub(crate) fn see(&mut self, moment: Moment, seen: &Seen<'_>) {
         self.diff.see(seen);
         self.model.see(moment.at, seen);
         if self.model.is_over(seen) {
@@ -140,7 +140,7 @@ impl Checkers {
     }
 
     /// Runs the end-of-run checks.
-    pub fn judge(&mut self, moment: Moment) {
+    pub(crate) fn judge(&mut self, moment: Moment) {
         for checker in &mut self.checkers {
             let mut verdict = self.findings.verdict(checker.name(), moment);
             checker.judge(&self.model, &mut verdict);
@@ -173,7 +173,7 @@ impl Checkers {
     }
 
     /// Returns a partition's index, registering its topic id if that is new.
-    pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<PartitionRef> {
+    pub(crate) fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<PartitionRef> {
         self.model.admit(named, topic_id)
     }
 }

@@ -38,7 +38,7 @@ enum Evidence {
 impl Binding {
     fn may_go(&self, model: &ReferenceModel, (partition_ref, offset): (PartitionRef, i64)) -> bool {
         let excuse = match self.evidence {
-            Evidence::All(epoch) => model.excuse_in_epoch(partition_ref, offset, self.since, epoch),
+            Evidence::All(epoch) => model.excuse(partition_ref, offset, self.since, epoch),
             Evidence::Leader(epoch) => {
                 model.excuse_of_leader(partition_ref, offset, self.since, epoch)
             }

@@ -315,7 +315,7 @@ impl<'a> Verdict<'a> {
     }
 
     /// Reports a violation that concerns the record at `offset`.
-    pub fn fail_at(
+    pub(crate) fn fail_at(
         &mut self,
         offset: impl Into<Option<i64>>,
         guarantee: impl Into<String>,
@@ -341,7 +341,7 @@ impl<'a> Verdict<'a> {
     }
 
     /// The guarantee could not be checked and no fault explains why. This fails the run.
-    pub fn unknown(&mut self, guarantee: impl Into<String>, seen: impl Into<String>) {
+    pub(crate) fn unknown(&mut self, guarantee: impl Into<String>, seen: impl Into<String>) {
         self.unknown_at(None, guarantee, seen);
     }
 
@@ -364,7 +364,7 @@ impl<'a> Verdict<'a> {
     }
 
     /// Counts a use of an exemption.
-    pub fn allow(&mut self, what: &'static str) {
+    pub(crate) fn allow(&mut self, what: &'static str) {
         *self.findings.allowed.entry(what).or_default() += 1;
     }
 

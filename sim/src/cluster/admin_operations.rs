@@ -83,7 +83,7 @@ impl Cluster {
     }
 
     /// Stores the scenario's topic definitions, for recreating topics.
-    pub fn know_topics(&mut self, topics: Vec<TopicPlan>) {
+    pub(crate) fn know_topics(&mut self, topics: Vec<TopicPlan>) {
         self.topics = topics;
     }
 

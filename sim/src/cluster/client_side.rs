@@ -78,7 +78,7 @@ impl Cluster {
     }
 
     /// Makes all clients finish their pending work and start no more.
-    pub fn wind_down(&mut self) {
+    pub(crate) fn wind_down(&mut self) {
         for client in 0..self.visitors.len() {
             self.feed_client(client, ClientInput::WindDown);
         }
@@ -92,7 +92,7 @@ impl Cluster {
 
     /// Whether all clients are idle.
     #[must_use]
-    pub fn all_idle(&self) -> bool {
+    pub(crate) fn all_idle(&self) -> bool {
         self.visitors
             .iter()
             .all(|visitor| visitor.machine.is_idle())
@@ -100,7 +100,7 @@ impl Cluster {
 
     /// Describes the clients' pending work.
     #[must_use]
-    pub fn client_status(&self) -> String {
+    pub(crate) fn client_status(&self) -> String {
         let busy = self.visitors.iter().enumerate();
         let busy = busy.filter(|(_, visitor)| !visitor.machine.is_idle());
         let lines =

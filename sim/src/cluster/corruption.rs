@@ -77,7 +77,7 @@ impl Cluster {
         }
         let journaled = disk.journaled();
         let spared = snapshots_of_remote_records(model, disk);
-        let Some(done) = disk.corrupt_except(corruption, file, &spared, &mut self.chance) else {
+        let Some(done) = disk.corrupt(corruption, file, &spared, &mut self.chance) else {
             return false;
         };
         self.plan.lossy += usize::from(is_field || done.path.ends_with(".log"));

@@ -226,12 +226,12 @@ impl Cluster {
     }
 
     /// Records the digest after each event, to compare two runs.
-    pub fn keep_journal(&mut self) {
+    pub(crate) fn keep_journal(&mut self) {
         self.engine.keep_journal();
     }
 
     /// Starts a fault plan; its times count from now.
-    pub fn set_plan(&mut self, plan: Plan) {
+    pub(crate) fn set_plan(&mut self, plan: Plan) {
         let at_times = self.plan.load(plan);
         for (index, at_ms) in at_times {
             let at = self.engine.now().plus_millis(at_ms);
@@ -240,7 +240,7 @@ impl Cluster {
     }
 
     /// Begins a phase.
-    pub fn enter(&mut self, phase: Phase) {
+    pub(crate) fn enter(&mut self, phase: Phase) {
         self.phase = phase;
         self.engine.fold(PHASE_TAG);
         self.trace_line(|| What::Phase(phase));
@@ -308,7 +308,7 @@ impl Cluster {
     }
 
     /// Runs the end-of-run checks.
-    pub fn judge(&mut self) {
+    pub(crate) fn judge(&mut self) {
         let moment = self.moment();
         self.show_disks();
         self.checkers.judge(moment);
@@ -333,7 +333,7 @@ impl Cluster {
 
     /// Returns how many nodes report a partition as offline.
     #[must_use]
-    pub fn offline_replicas(&self, partition: &TopicPartition) -> usize {
+    pub(crate) fn offline_replicas(&self, partition: &TopicPartition) -> usize {
         let hosts = self.hosts.iter();
         hosts
             .filter(|host| host.offline.contains(partition))
@@ -350,7 +350,7 @@ impl Cluster {
     }
 
     /// Folds all draws, the length, the end state and the verdict into the digest of the run.
-    pub fn seal(&mut self) -> u64 {
+    pub(crate) fn seal(&mut self) -> u64 {
         self.engine.fold(self.network.draws());
         self.engine.fold(self.chance.digest());
         for host in &self.hosts {
@@ -373,17 +373,17 @@ impl Cluster {
     }
 
     /// Takes the per-event digests, if they were recorded.
-    pub fn take_journal(&mut self) -> Option<Vec<u64>> {
+    pub(crate) fn take_journal(&mut self) -> Option<Vec<u64>> {
         self.engine.take_journal()
     }
 
     /// Requests a description of the event with this sequence number.
-    pub fn describe(&mut self, step: u64) {
+    pub(crate) fn describe(&mut self, step: u64) {
         self.described = Some((step, String::new()));
     }
 
     /// Takes the description, if one was requested.
-    pub fn take_description(&mut self) -> Option<String> {
+    pub(crate) fn take_description(&mut self) -> Option<String> {
         self.described.take().map(|(_, words)| words)
     }
 

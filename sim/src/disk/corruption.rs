@@ -56,17 +56,8 @@ impl CorruptionSite {
 }
 
 impl Disk {
-    /// Corrupts a random matching file; `None` if no non-empty file matches. Data that is only in the page cache is not affected.
-    pub fn corrupt(
-        &mut self,
-        corruption: Corruption,
-        file: &Glob,
-        stream: &mut Stream,
-    ) -> Option<CorruptionSite> {
-        self.corrupt_except(corruption, file, &[], stream)
-    }
-
-    pub(crate) fn corrupt_except(
+    /// Corrupts a random matching file that is not `spared`; `None` if no non-empty file matches. Data that is only in the page cache is not affected.
+    pub(crate) fn corrupt(
         &mut self,
         corruption: Corruption,
         file: &Glob,

@@ -45,7 +45,7 @@ impl Default for Latency {
 
 /// An armed fault that hits matching operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DiskFault {
+pub(crate) enum DiskFault {
     /// The next fsyncs of matching files fail and drop their dirty pages.
     FailSync {
         /// The files to match.
@@ -92,28 +92,28 @@ pub enum DiskFault {
 
 /// How many operations each kind of disk fault hit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DiskTally {
+pub(crate) struct DiskTally {
     /// Syncs failed.
-    pub failed_syncs: u64,
+    pub(crate) failed_syncs: u64,
     /// Writes failed.
-    pub failed_writes: u64,
+    pub(crate) failed_writes: u64,
     /// Disk-full faults that failed a write.
-    pub full: u64,
+    pub(crate) full: u64,
     /// Reads failed.
-    pub failed_reads: u64,
+    pub(crate) failed_reads: u64,
     /// Writes acknowledged and lost.
-    pub lost_writes: u64,
+    pub(crate) lost_writes: u64,
     /// Syncs that lied about unsynced bytes.
-    pub lies: u64,
+    pub(crate) lies: u64,
     /// Stalls that made an operation wait.
-    pub stalls: u64,
+    pub(crate) stalls: u64,
     /// Writes torn by a crash.
-    pub torn: u64,
+    pub(crate) torn: u64,
 }
 
 /// An operation between submission and completion.
 #[derive(Clone, Debug)]
-pub struct InFlight {
+pub(crate) struct InFlight {
     id: OpId,
     op: FileOp,
     scope: Option<SyncScope>,
@@ -125,7 +125,7 @@ pub struct InFlight {
 
 /// The result of advancing an operation.
 #[derive(Clone, Debug)]
-pub enum DeviceEvent {
+pub(crate) enum DeviceEvent {
     /// It is complete.
     Complete(Completion),
     /// It took effect; its completion arrives later.
@@ -136,9 +136,9 @@ pub enum DeviceEvent {
 
 /// A disk with its queue of operations.
 #[derive(Clone, Debug)]
-pub struct Device {
+pub(crate) struct Device {
     /// The disk itself.
-    pub disk: Disk,
+    pub(crate) disk: Disk,
     pub(crate) outage: Outage,
     latency: Latency,
     stream: Stream,
@@ -166,7 +166,7 @@ struct Armed {
 impl Device {
     /// Makes a device with an empty disk.
     #[must_use]
-    pub fn new(log_dirs: u16, latency: Latency, stream: Stream) -> Self {
+    pub(crate) fn new(log_dirs: u16, latency: Latency, stream: Stream) -> Self {
         let mut disk = Disk::new(log_dirs);
         disk.revert_on_failed_sync(latency.reverts);
         Self {
@@ -187,7 +187,7 @@ impl Device {
     }
 
     /// Takes an operation; returns its ticket and when it takes effect.
-    pub fn submit(&mut self, now: SimTime, op: StorageOp) -> (u64, SimTime) {
+    pub(crate) fn submit(&mut self, now: SimTime, op: StorageOp) -> (u64, SimTime) {
         let StorageOp { id, op } = op;
         let is_sync = matches!(op, FileOp::Sync { .. });
         let mut effect = now.plus_nanos(self.draw_latency(is_sync));
@@ -230,7 +230,7 @@ impl Device {
     }
 
     /// Advances an operation that is due.
-    pub fn go_on(&mut self, now: SimTime, ticket: u64) -> DeviceEvent {
+    pub(crate) fn go_on(&mut self, now: SimTime, ticket: u64) -> DeviceEvent {
         let Some(mut flight) = self.in_flight.remove(&ticket) else {
             return DeviceEvent::Gone;
         };
@@ -251,7 +251,7 @@ impl Device {
     }
 
     /// Applies only a prefix of a write, as if its process died. Other operations have no effect.
-    pub fn tear(&mut self, ticket: u64, permille: u32) {
+    pub(crate) fn tear(&mut self, ticket: u64, permille: u32) {
         if let Some(flight) = self.in_flight.remove(&ticket)
             && let FileOp::Write { data, .. } = &flight.op
         {
@@ -262,7 +262,7 @@ impl Device {
     }
 
     /// The process died: operations in flight took effect or not, in order on each file.
-    pub fn crash(&mut self, now: SimTime) {
+    pub(crate) fn crash(&mut self, now: SimTime) {
         let mut stopped = BTreeSet::new();
         let doomed: Vec<u64> = self.in_flight.keys().copied().collect();
         for ticket in doomed {
@@ -292,13 +292,13 @@ impl Device {
     }
 
     /// The machine lost power.
-    pub fn lose_power(&mut self, now: SimTime, survival: Survival) -> Loss {
+    pub(crate) fn lose_power(&mut self, now: SimTime, survival: Survival) -> Loss {
         self.crash(now);
         self.disk.lose_power(survival, &mut self.stream)
     }
 
     /// Arms a fault for matching operations.
-    pub fn arm(&mut self, fault: DiskFault) {
+    pub(crate) fn arm(&mut self, fault: DiskFault) {
         self.armed.push_back(Armed { fault, hit: false });
     }
 
@@ -307,7 +307,7 @@ impl Device {
     }
 
     /// Limits the disk's free space.
-    pub fn limit_room(&mut self, room: Option<u64>) {
+    pub(crate) fn limit_room(&mut self, room: Option<u64>) {
         self.found_full = false;
         let used = self.disk.used();
         self.disk.limit(room.map(|room| used.saturating_add(room)));
@@ -315,7 +315,7 @@ impl Device {
 
     /// Whether an in-flight operation is an fsync.
     #[must_use]
-    pub fn is_sync(&self, ticket: u64) -> bool {
+    pub(crate) fn is_sync(&self, ticket: u64) -> bool {
         self.in_flight
             .get(&ticket)
             .is_some_and(|flight| flight.scope.is_some())
@@ -323,13 +323,13 @@ impl Device {
 
     /// Whether the next sync may fail and take unsynced bytes out of the cache.
     #[must_use]
-    pub fn may_drop_dirty(&self) -> bool {
+    pub(crate) fn may_drop_dirty(&self) -> bool {
         let fails = |armed: &Armed| matches!(armed.fault, DiskFault::FailSync { .. });
         self.latency.reverts && self.armed.iter().any(fails)
     }
 
     /// Disarms all faults.
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.armed.clear();
         self.outage.heal();
         self.lies_until = SimTime::START;
@@ -338,20 +338,20 @@ impl Device {
     }
 
     /// Replaces the disk by an empty one.
-    pub fn wipe(&mut self, log_dirs: u16) {
+    pub(crate) fn wipe(&mut self, log_dirs: u16) {
         self.disk = Disk::new(log_dirs);
         self.disk.revert_on_failed_sync(self.latency.reverts);
     }
 
     /// Returns the fault counters.
     #[must_use]
-    pub const fn tally(&self) -> DiskTally {
+    pub(crate) const fn tally(&self) -> DiskTally {
         self.tally
     }
 
     /// Returns an operation's kind and path.
     #[must_use]
-    pub fn describe(&self, op: &FileOp) -> (OpKind, String) {
+    pub(crate) fn describe(&self, op: &FileOp) -> (OpKind, String) {
         let named = |file: &FileId| {
             self.names
                 .get(file)
@@ -384,7 +384,7 @@ impl Device {
 
     /// Returns a digest of all draws of this device.
     #[must_use]
-    pub fn draws(&self) -> u64 {
+    pub(crate) fn draws(&self) -> u64 {
         self.stream.digest()
     }
 

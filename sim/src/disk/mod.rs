@@ -2,7 +2,7 @@
 //!
 //! A process crash keeps the cache. A power loss keeps only what a sync covered, and of the rest any subset of sectors, any
 //! file length and any dependency-closed subset of entry changes that the drawn [`Survival`] leaves. This module is the file
-//! system at the instant an operation takes effect; when that is, and whether it fails, is decided by [`Device`].
+//! system at the instant an operation takes effect; when that is, and whether it fails, is decided by `Device`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,8 @@ mod tree;
 mod view;
 
 pub use corruption::{Corruption, CorruptionSite};
-pub use device::{Device, DeviceEvent, DiskFault, DiskTally, InFlight, Latency};
+pub use device::Latency;
+pub(crate) use device::{Device, DeviceEvent, DiskFault, DiskTally};
 pub use fields::field_bits;
 pub use file::Survival;
 pub use ledger::StoredBatch;
@@ -175,7 +176,7 @@ impl Disk {
 
     /// Whether a power loss now could change anything.
     #[must_use]
-    pub fn is_synced(&mut self) -> bool {
+    pub(crate) fn is_synced(&mut self) -> bool {
         self.tree.entries_are_synced()
             && self
                 .tree

@@ -54,7 +54,7 @@ impl Disk {
 
 /// Returns the batches of a directory that end at or after an offset, in order.
 #[must_use]
-pub fn batches_from(disk: &Disk, directory: &str, from: i64) -> Vec<StoredBatch> {
+pub(crate) fn batches_from(disk: &Disk, directory: &str, from: i64) -> Vec<StoredBatch> {
     let mut found = Vec::new();
     for segment in disk.segments_in(directory).rev() {
         let batches = disk.batches(segment);
@@ -123,7 +123,7 @@ impl SafeEnds {
 
 /// Returns the ends of a log without holes. It reads only the unsynced tail, so checkers can call it after every step.
 #[must_use]
-pub fn safe_ends(disk: &Disk, directory: &str) -> SafeEnds {
+pub(crate) fn safe_ends(disk: &Disk, directory: &str) -> SafeEnds {
     let mut ends = SafeEnds::default();
     let mut is_durable = true;
     for segment in disk.tail_segments(directory) {

@@ -356,6 +356,7 @@ fn ledger_knows_since_when_a_batch_is_durable() {
     let corrupted = bench.device.disk.corrupt(
         Corruption::FlipBit,
         &Glob::new("*.log"),
+        &[],
         &mut Streams::new(1).stream("damage"),
     );
     assert_eq!(corrupted.unwrap().path, "t-0/00000000000000000000.log");

@@ -11,7 +11,7 @@ use crate::{
 
 /// The reason why an acknowledged record may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AllowedLoss {
+pub(crate) enum AllowedLoss {
     /// It was unsynced at a power loss, and no fsync was guaranteed.
     Unsynced,
     /// It was corrupted at rest, and the broker reports that.
@@ -47,19 +47,8 @@ impl ReferenceModel {
             .is_some()
     }
 
-    /// Returns why the record at an offset may be missing though it was acknowledged at `acked`.
-    #[must_use]
-    pub fn excuse(
-        &self,
-        partition_ref: PartitionRef,
-        offset: i64,
-        acked: SimTime,
-    ) -> Option<AllowedLoss> {
-        self.excuse_in_epoch(partition_ref, offset, acked, None)
-    }
-
-    /// Like [`Self::excuse`], with the leader epoch of the acknowledgement if that is known.
-    pub(crate) fn excuse_in_epoch(
+    /// Returns why the record at an offset may be missing though it was acknowledged at `acked`, in `epoch` if that is known.
+    pub(crate) fn excuse(
         &self,
         partition_ref: PartitionRef,
         offset: i64,
@@ -76,13 +65,13 @@ impl ReferenceModel {
 
     /// Like [`Self::excuse`], for a fetched record. A stale replica may still serve records that an unclean election removed.
     #[must_use]
-    pub fn excuse_of_record(
+    pub(crate) fn excuse_of_record(
         &self,
         partition_ref: PartitionRef,
         record: &SeenRecord,
         read: SimTime,
     ) -> Option<AllowedLoss> {
-        self.excuse_in_epoch(
+        self.excuse(
             partition_ref,
             record.offset,
             read,
@@ -122,7 +111,7 @@ impl ReferenceModel {
 
     /// Returns why a record that only the leader of an epoch acknowledged may be missing.
     #[must_use]
-    pub fn excuse_of_leader(
+    pub(crate) fn excuse_of_leader(
         &self,
         partition_ref: PartitionRef,
         offset: i64,
@@ -161,7 +150,7 @@ impl ReferenceModel {
 
     /// Returns why a record of an acknowledged write may be missing.
     #[must_use]
-    pub fn excuse_of(&self, write: &Write, offset: i64) -> Option<AllowedLoss> {
+    pub(crate) fn excuse_of(&self, write: &Write, offset: i64) -> Option<AllowedLoss> {
         let (_, at) = write.acked?;
         let ack = AckDetails {
             at,

@@ -41,16 +41,7 @@ impl ReferenceModel {
                     }
                 }
             }
-            NodeChange::Restored { before } => {
-                for (partition_ref, from) in self.lose(at, node, before, disk, false) {
-                    // The replica may end below the log start offset.
-                    let end = safe_ends(disk, &self.partition_table.directory_name(partition_ref))
-                        .written;
-                    let state = &mut self.partitions[partition_ref.0];
-                    let from = if end > 0 { from.min(end) } else { from };
-                    state.lose(at, node, (from, state.end()), true);
-                }
-            }
+            NodeChange::Restored { before } => self.restored(at, node, before, disk),
             NodeChange::Wiped => self.wiped(at, node),
             NodeChange::Lied => {
                 self.unreliable.insert(node);
@@ -105,6 +96,16 @@ impl ReferenceModel {
                 .then(|| safe_ends(disk, &self.partition_table.directory_name(partition_ref)));
             let replicas = &mut self.partitions[partition_ref.0].replicas;
             replicas.end_process(at, node, safe.unwrap_or_default());
+        }
+    }
+
+    fn restored(&mut self, at: SimTime, node: usize, before: &LogView, disk: &Disk) {
+        for (partition_ref, from) in self.lose(at, node, before, disk, false) {
+            // The replica may end below the log start offset.
+            let end = safe_ends(disk, &self.partition_table.directory_name(partition_ref)).written;
+            let state = &mut self.partitions[partition_ref.0];
+            let from = if end > 0 { from.min(end) } else { from };
+            state.lose(at, node, (from, state.end()), true);
         }
     }
 

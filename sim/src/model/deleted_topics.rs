@@ -14,7 +14,7 @@ use crate::{
 
 impl ReferenceModel {
     /// Returns a partition's index, registering its topic id if that is new. A recreated topic gets the original's guarantees.
-    pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<PartitionRef> {
+    pub(crate) fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<PartitionRef> {
         let (partition_ref, first) = self.partition_table.admit(named, topic_id)?;
         if partition_ref.0 == self.partitions.len() {
             self.partitions
@@ -43,7 +43,7 @@ impl ReferenceModel {
 
     /// Returns whether a history entry concerns a topic whose deletion was requested.
     #[must_use]
-    pub fn is_over(&self, seen: &Seen<'_>) -> bool {
+    pub(crate) fn is_over(&self, seen: &Seen<'_>) -> bool {
         let Seen::Note { note, .. } = seen else {
             return false;
         };
@@ -66,7 +66,7 @@ impl ReferenceModel {
 
     /// Returns the partition that a value was written to, even if its topic was deleted.
     #[must_use]
-    pub fn home_of(&self, value: ValueId) -> Option<PartitionRef> {
+    pub(crate) fn home_of(&self, value: ValueId) -> Option<PartitionRef> {
         let (_, id) = self.by_value.range(..=value).next_back()?;
         let alive = self.writes.get(id);
         let (partition_ref, values) = match alive {

@@ -204,7 +204,7 @@ impl ReferenceModel {
     /// Returns whether a partition must accept writes once the faults are over: it must have a leader, and min ISR replicas can
     /// follow.
     #[must_use]
-    pub fn can_go_on(&self, partition_ref: PartitionRef) -> bool {
+    pub(crate) fn can_go_on(&self, partition_ref: PartitionRef) -> bool {
         let nodes = || self.replicas(partition_ref).keys();
         let is_away =
             |node: &&usize| self.is_left_behind(**node) || self.is_stranded(**node, partition_ref);

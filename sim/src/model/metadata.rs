@@ -16,14 +16,14 @@ use super::{InSync, ReferenceModel, deletion::Retention};
 use crate::{batch::BatchHeader, disk::Disk, history::PartitionRef, time::SimTime};
 
 /// The directory of the metadata log.
-pub const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
+pub(crate) const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 
 /// No batch of the metadata log is larger.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 
 /// Reads a disk's metadata records in `from..until`, each with its batch's end offset.
 #[must_use]
-pub fn metadata_records(disk: &Disk, from: i64, until: i64) -> Vec<(i64, Record)> {
+pub(crate) fn metadata_records(disk: &Disk, from: i64, until: i64) -> Vec<(i64, Record)> {
     let mut found = Vec::new();
     for segment in disk.segments(METADATA_DIRECTORY) {
         let batches = disk.batches(segment);

@@ -41,24 +41,25 @@ mod settings;
 pub(crate) mod uploads;
 mod voters;
 
-pub use crate::disk::oracle::{SafeEnds, batches_from, safe_ends};
-pub use allowed_loss::AllowedLoss;
+pub use crate::disk::oracle::SafeEnds;
+pub(crate) use crate::disk::oracle::{batches_from, safe_ends};
+pub(crate) use allowed_loss::AllowedLoss;
 pub(crate) use deletion::RetentionConfigs;
 pub use guarantee::Guarantee;
 pub use replicas::{Committed, InSync, ReplicaState};
 pub(crate) use voters::Voters;
 
 use metadata::Metadata;
-pub use metadata::{METADATA_DIRECTORY, metadata_records};
+pub(crate) use metadata::{METADATA_DIRECTORY, metadata_records};
 use partition::PartitionModel;
-pub use partition::{Ruling, UncleanElection};
+pub(crate) use partition::UncleanElection;
 
 /// The batches on one disk, by partition and in offset order.
 pub type LogView = BTreeMap<PartitionRef, Vec<StoredBatch>>;
 
 /// Reads each partition's batches from a disk.
 #[must_use]
-pub fn view(partition_table: &PartitionTable, disk: &Disk) -> LogView {
+pub(crate) fn view(partition_table: &PartitionTable, disk: &Disk) -> LogView {
     let logs = partition_table.all().map(|partition_ref| {
         let directory = partition_table.directory_name(partition_ref);
         let is_own = partition_table.is_own(partition_ref, disk);
@@ -159,7 +160,7 @@ impl ReferenceModel {
 
     /// Sets the node ids; the first `voters` form the controller quorum.
     #[must_use]
-    pub fn of_nodes(mut self, nodes: Vec<NodeId>, voters: usize) -> Self {
+    pub(crate) fn of_nodes(mut self, nodes: Vec<NodeId>, voters: usize) -> Self {
         self.health = health::Health::new(nodes.len());
         self.nodes = nodes;
         self.voters = 0..voters;
@@ -167,7 +168,7 @@ impl ReferenceModel {
     }
 
     /// Applies an event.
-    pub fn see(&mut self, at: SimTime, seen: &Seen<'_>) {
+    pub(crate) fn see(&mut self, at: SimTime, seen: &Seen<'_>) {
         match seen {
             Seen::Phase(phase) => {
                 self.phase = *phase;
@@ -198,7 +199,7 @@ impl ReferenceModel {
 
     /// Returns whether a partition's flush policy has always been `durable`.
     #[must_use]
-    pub fn is_durable(&self, partition_ref: PartitionRef) -> bool {
+    pub(crate) fn is_durable(&self, partition_ref: PartitionRef) -> bool {
         self.partitions[partition_ref.0].guarantee.durable
     }
 
@@ -216,7 +217,7 @@ impl ReferenceModel {
 
     /// Like [`Self::min_isr`], at the latest metadata offset.
     #[must_use]
-    pub fn min_isr_now(&self, partition_ref: PartitionRef) -> (usize, usize) {
+    pub(crate) fn min_isr_now(&self, partition_ref: PartitionRef) -> (usize, usize) {
         self.min_isr(partition_ref, self.latest_metadata)
     }
 
@@ -227,13 +228,13 @@ impl ReferenceModel {
     }
 
     /// Returns all produces, in order.
-    pub fn writes(&self) -> impl Iterator<Item = (WriteId, &Write)> {
+    pub(crate) fn writes(&self) -> impl Iterator<Item = (WriteId, &Write)> {
         self.writes.iter().map(|(id, write)| (*id, write))
     }
 
     /// Returns which produce carries a value.
     #[must_use]
-    pub fn writer_of(&self, value: ValueId) -> Option<(WriteId, &Write)> {
+    pub(crate) fn writer_of(&self, value: ValueId) -> Option<(WriteId, &Write)> {
         let (_, id) = self.by_value.range(..=value).next_back()?;
         let write = self.writes.get(id)?;
         (value.0 < write.values.first.0 + u64::from(write.values.count)).then_some((*id, write))
@@ -241,25 +242,25 @@ impl ReferenceModel {
 
     /// Returns what the final read read of a partition.
     #[must_use]
-    pub fn drained(&self, partition_ref: PartitionRef) -> &BTreeMap<i64, SeenRecord> {
+    pub(crate) fn drained(&self, partition_ref: PartitionRef) -> &BTreeMap<i64, SeenRecord> {
         &self.partitions[partition_ref.0].read
     }
 
     /// Returns start and high watermark of a fully drained partition.
     #[must_use]
-    pub fn drained_bounds(&self, partition_ref: PartitionRef) -> Option<(i64, i64)> {
+    pub(crate) fn drained_bounds(&self, partition_ref: PartitionRef) -> Option<(i64, i64)> {
         self.partitions[partition_ref.0].drained
     }
 
     /// Returns whether any replica of a partition is corrupt.
     #[must_use]
-    pub fn is_corrupted(&self, partition_ref: PartitionRef) -> bool {
+    pub(crate) fn is_corrupted(&self, partition_ref: PartitionRef) -> bool {
         !self.partitions[partition_ref.0].corrupted.is_empty()
     }
 
     /// Returns whether so many brokers reported the partition as offline that the rest cannot commit anything.
     #[must_use]
-    pub fn is_offline(&self, partition_ref: PartitionRef) -> bool {
+    pub(crate) fn is_offline(&self, partition_ref: PartitionRef) -> bool {
         let (_, min_isr) = self.min_isr(partition_ref, self.latest_metadata);
         self.partitions[partition_ref.0].offline.len() + min_isr
             > self.guarantee(partition_ref).replication_factor
@@ -267,20 +268,20 @@ impl ReferenceModel {
 
     /// Returns whether a node's disk lied or was replaced.
     #[must_use]
-    pub fn is_beyond(&self, node: usize) -> bool {
+    pub(crate) fn is_beyond(&self, node: usize) -> bool {
         self.unreliable.contains(&node)
     }
 
     /// Returns whether so many disks dropped fsynced writes or were replaced that some partition has no guarantee left.
     #[must_use]
-    pub fn is_beyond_any(&self) -> bool {
+    pub(crate) fn is_beyond_any(&self) -> bool {
         let mut state = self.partitions.iter();
         self.has_lost_majority() || state.any(|state| self.lied.len() >= state.guarantee.min_isr)
     }
 
     /// Returns the error that readers of the final read get, if they get one.
     #[must_use]
-    pub fn unreadable(&self, partition_ref: PartitionRef) -> Option<i16> {
+    pub(crate) fn unreadable(&self, partition_ref: PartitionRef) -> Option<i16> {
         self.partitions[partition_ref.0].unreadable
     }
 
@@ -292,14 +293,14 @@ impl ReferenceModel {
 
     /// Returns the lowest offset of any allowed loss since a time.
     #[must_use]
-    pub fn lost_since(&self, partition_ref: PartitionRef, since: SimTime) -> Option<i64> {
+    pub(crate) fn lost_since(&self, partition_ref: PartitionRef, since: SimTime) -> Option<i64> {
         let lost = self.partitions[partition_ref.0].losses.since(since);
         lost.map(|loss| loss.from).min()
     }
 
     /// Returns the lowest offset that power losses ever took from the unsynced end.
     #[must_use]
-    pub fn lost_unsynced(&self, partition_ref: PartitionRef) -> Option<i64> {
+    pub(crate) fn lost_unsynced(&self, partition_ref: PartitionRef) -> Option<i64> {
         let lost = self.partitions[partition_ref.0]
             .losses
             .since(SimTime::START);
@@ -310,7 +311,7 @@ impl ReferenceModel {
     /// If a log was corrupt at its last recovery, returns the checkpointed flushed offset, above which that could pass for a torn
     /// tail.
     #[must_use]
-    pub fn opened_past(&self, node: usize, partition_ref: PartitionRef) -> Option<i64> {
+    pub(crate) fn opened_past(&self, node: usize, partition_ref: PartitionRef) -> Option<i64> {
         self.partitions[partition_ref.0]
             .opened_past
             .get(&node)
@@ -319,7 +320,7 @@ impl ReferenceModel {
 
     /// Returns a partition's unclean elections, by leader epoch.
     #[must_use]
-    pub fn unclean_elections(
+    pub(crate) fn unclean_elections(
         &self,
         partition_ref: PartitionRef,
     ) -> &BTreeMap<Epoch, UncleanElection> {
@@ -424,9 +425,7 @@ impl ReferenceModel {
                 partition_ref,
                 start,
                 end,
-            } => {
-                self.partitions[partition_ref.0].drained = Some((*start, *end));
-            }
+            } => self.partitions[partition_ref.0].drained = Some((*start, *end)),
             Note::Unreadable {
                 partition_ref,
                 code,

@@ -28,7 +28,7 @@ use crate::{
 
 /// Whether an unclean election was allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ruling {
+pub(crate) enum Ruling {
     /// It has every guaranteed record, or an operator or the topic's configuration accepts the loss.
     Allowed,
     /// It lacks guaranteed records.
@@ -39,11 +39,11 @@ pub enum Ruling {
 
 /// The election of a leader that may lack committed records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UncleanElection {
+pub(crate) struct UncleanElection {
     /// The leader's node index.
-    pub leader: Option<usize>,
+    pub(crate) leader: Option<usize>,
     /// Whether the election was allowed.
-    pub ruling: Ruling,
+    pub(crate) ruling: Ruling,
 }
 
 #[derive(Clone, Debug)]

@@ -16,7 +16,11 @@ impl ReferenceModel {
 
     /// Returns the committed batch that covers an offset.
     #[must_use]
-    pub fn committed_at(&self, partition_ref: PartitionRef, offset: i64) -> Option<&Committed> {
+    pub(crate) fn committed_at(
+        &self,
+        partition_ref: PartitionRef,
+        offset: i64,
+    ) -> Option<&Committed> {
         self.partitions[partition_ref.0].replicas.covering(offset)
     }
 
@@ -28,13 +32,13 @@ impl ReferenceModel {
 
     /// Returns the end offset committed in `epoch` or earlier, which that epoch's leader must have.
     #[must_use]
-    pub fn committed_under(&self, partition_ref: PartitionRef, epoch: Epoch) -> i64 {
+    pub(crate) fn committed_under(&self, partition_ref: PartitionRef, epoch: Epoch) -> i64 {
         self.partitions[partition_ref.0].replicas.end_under(epoch)
     }
 
     /// Returns the leader epoch in which a node led a partition at a time, or believed so.
     #[must_use]
-    pub fn leadership(
+    pub(crate) fn leadership(
         &self,
         node: usize,
         partition_ref: PartitionRef,
@@ -47,7 +51,7 @@ impl ReferenceModel {
 
     /// Returns whether an unclean election has superseded the leader of `epoch`.
     #[must_use]
-    pub fn is_overtaken(&self, partition_ref: PartitionRef, epoch: Epoch) -> bool {
+    pub(crate) fn is_overtaken(&self, partition_ref: PartitionRef, epoch: Epoch) -> bool {
         let since = self.partitions[partition_ref.0].replicas.since();
         since.is_some_and(|elected| epoch < elected)
     }
@@ -64,7 +68,7 @@ impl ReferenceModel {
 
     /// Returns whether a permanent fault excludes a node for the rest of the run.
     #[must_use]
-    pub fn is_left_behind(&self, node: usize) -> bool {
+    pub(crate) fn is_left_behind(&self, node: usize) -> bool {
         self.left_behind.contains(&node)
     }
 
@@ -113,7 +117,7 @@ impl ReferenceModel {
 
     /// Returns how many replicas of a partition were reported offline.
     #[must_use]
-    pub fn offline_replicas(&self, partition_ref: PartitionRef) -> usize {
+    pub(crate) fn offline_replicas(&self, partition_ref: PartitionRef) -> usize {
         self.partitions[partition_ref.0].offline.len()
     }
 
@@ -131,7 +135,7 @@ impl ReferenceModel {
 
     /// Returns whether a node duplicates another node's id.
     #[must_use]
-    pub fn is_double(&self, node: usize) -> bool {
+    pub(crate) fn is_double(&self, node: usize) -> bool {
         self.nodes.get(node).and_then(|id| self.node(*id)) != Some(node)
     }
 
@@ -147,13 +151,13 @@ impl ReferenceModel {
 
     /// Returns a replica's log end offset.
     #[must_use]
-    pub fn log_end(&self, node: usize, partition_ref: PartitionRef) -> Option<i64> {
+    pub(crate) fn log_end(&self, node: usize, partition_ref: PartitionRef) -> Option<i64> {
         self.replica(node, partition_ref).map(|replica| replica.end)
     }
 
     /// Returns whether all ISR members are known to acknowledge only fsynced records.
     #[must_use]
-    pub fn counts_flushed(&self, partition_ref: PartitionRef) -> bool {
+    pub(crate) fn counts_flushed(&self, partition_ref: PartitionRef) -> bool {
         self.partitions[partition_ref.0].counts_flushed()
     }
 
@@ -172,7 +176,7 @@ impl ReferenceModel {
 
     /// Returns whether a replica lost records and has not fetched them again.
     #[must_use]
-    pub fn has_gap(&self, node: usize, partition_ref: PartitionRef) -> bool {
+    pub(crate) fn has_gap(&self, node: usize, partition_ref: PartitionRef) -> bool {
         self.gap(node, partition_ref).is_some()
     }
 
@@ -184,13 +188,13 @@ impl ReferenceModel {
 
     /// Returns the last committed ISR of a leader epoch: the candidates to succeed its leader.
     #[must_use]
-    pub fn isr_under(&self, partition_ref: PartitionRef, epoch: Epoch) -> Option<&InSync> {
+    pub(crate) fn isr_under(&self, partition_ref: PartitionRef, epoch: Epoch) -> Option<&InSync> {
         self.partitions[partition_ref.0].replicas.isr_under(epoch)
     }
 
     /// Returns the latest committed leader epoch that any node knows.
     #[must_use]
-    pub fn agreed_epoch(&self, partition_ref: PartitionRef) -> Option<Epoch> {
+    pub(crate) fn agreed_epoch(&self, partition_ref: PartitionRef) -> Option<Epoch> {
         self.partitions[partition_ref.0].replicas.agreed_epoch()
     }
 
@@ -207,7 +211,7 @@ impl ReferenceModel {
 
     /// Returns whether some disk ever held a batch of these bytes.
     #[must_use]
-    pub fn was_written(&self, partition_ref: PartitionRef, digest: u64) -> bool {
+    pub(crate) fn was_written(&self, partition_ref: PartitionRef, digest: u64) -> bool {
         self.partitions[partition_ref.0]
             .replicas
             .batches
@@ -216,7 +220,7 @@ impl ReferenceModel {
 
     /// Describes an illegal difference between two replicas, if there is one.
     #[must_use]
-    pub fn mismatch(&self, partition_ref: PartitionRef) -> Option<&str> {
+    pub(crate) fn mismatch(&self, partition_ref: PartitionRef) -> Option<&str> {
         self.partitions[partition_ref.0].replicas.batches.mismatch()
     }
 
@@ -231,14 +235,5 @@ impl ReferenceModel {
     #[must_use]
     pub fn leader(&self, partition_ref: PartitionRef) -> Option<usize> {
         self.partitions[partition_ref.0].replicas.leader()
-    }
-
-    /// Returns the number of epochs that had a leader, over all partitions.
-    #[must_use]
-    pub fn leaderships(&self) -> usize {
-        self.partitions
-            .iter()
-            .map(|state| state.replicas.leaderships())
-            .sum()
     }
 }

@@ -363,11 +363,6 @@ impl ReplicaStates {
     pub(super) fn leader(&self) -> Option<usize> {
         self.leaders.last_key_value().map(|(_, node)| *node)
     }
-
-    /// Returns the number of epochs that had a leader.
-    pub(super) fn leaderships(&self) -> usize {
-        self.leaders.len()
-    }
 }
 
 impl ReplicaState {

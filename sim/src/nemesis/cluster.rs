@@ -232,13 +232,7 @@ fn add(kind: ClusterKind, nodes: usize, at: u64, stream: &mut Stream, plan: &mut
             let mut at = at;
             for _ in 0..stream.within(2..=5) {
                 let down_ms = stream.magnitude(1..=50);
-                push(
-                    Trigger::At(at),
-                    Fault::Crash {
-                        node: node_id(node),
-                        down_ms,
-                    },
-                );
+                push(Trigger::At(at), Fault::crash(node, down_ms));
                 at += stream.magnitude(50..=3_000);
             }
         }
@@ -258,27 +252,16 @@ fn add(kind: ClusterKind, nodes: usize, at: u64, stream: &mut Stream, plan: &mut
         }
         ClusterKind::Flapping => flap(node, nodes, at, stream, plan),
         ClusterKind::Zombie => {
+            let node = node_id(node);
             let for_ms = stream.within(5_000..=25_000);
-            push(
-                Trigger::At(at),
-                Fault::Pause {
-                    node: node_id(node),
-                    for_ms,
-                },
-            );
+            push(Trigger::At(at), Fault::Pause { node, for_ms });
         }
         ClusterKind::Rolling => {
             let mut at = at;
             for step in 0..nodes {
-                let node = (node + step) % nodes;
+                let node = node_id((node + step) % nodes);
                 let down_ms = stream.magnitude(1..=1_000);
-                push(
-                    Trigger::At(at),
-                    Fault::CleanStop {
-                        node: node_id(node),
-                        down_ms,
-                    },
-                );
+                push(Trigger::At(at), Fault::CleanStop { node, down_ms });
                 at += stream.within(1_500..=5_000);
             }
         }

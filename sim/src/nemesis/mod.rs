@@ -4,7 +4,6 @@
 //! leaves most kinds out, and draws the moments of the rest at decisive events as often as at random times.
 
 use crate::{
-    budget::Budget,
     cluster::Surroundings,
     disk::{Corruption, Latency, Survival},
     history::Acks,
@@ -46,7 +45,8 @@ mod share;
 mod tiering;
 mod transactions;
 
-pub use crate::kind::{CLUSTER_KINDS, KINDS, Kind};
+pub(crate) use crate::kind::Kind;
+pub use crate::kind::{CLUSTER_KINDS, KINDS};
 pub use applications::with_applications;
 pub use audits::with_audits;
 pub use capacities::with_small_capacities;
@@ -71,20 +71,20 @@ pub use transactions::with_transactions;
 
 /// Draws fault plans.
 #[derive(Clone, Debug)]
-pub struct Nemesis {
+pub(crate) struct Nemesis {
     /// How many nodes there are.
-    pub nodes: usize,
+    pub(crate) nodes: usize,
     /// How long faults may happen, milliseconds.
-    pub lasting_ms: u64,
+    pub(crate) lasting_ms: u64,
     /// The minimum and maximum number of faults.
-    pub faults: (u64, u64),
+    pub(crate) faults: (u64, u64),
     /// The kinds to draw from.
-    pub kinds: Vec<Kind>,
+    pub(crate) kinds: Vec<Kind>,
 }
 
 impl Nemesis {
     /// Draws a plan.
-    pub fn draw(&self, stream: &mut Stream) -> Plan {
+    pub(crate) fn draw(&self, stream: &mut Stream) -> Plan {
         let mut plan = Plan::default();
         let (low, high) = self.faults;
         let count = stream.within(low..=high);
@@ -483,47 +483,6 @@ fn link(stream: &mut Stream) -> LinkFault {
             for_ms,
         },
     }
-}
-
-/// Draws a plan beyond the fault budget: lying disks, wiped disks and corrupt logs.
-pub fn beyond(nodes: usize, lasting_ms: u64, budget: Budget, stream: &mut Stream) -> Plan {
-    let mut plan = Plan::default();
-    if !budget.beyond {
-        return plan;
-    }
-    for _ in 0..stream.within(1..=4) {
-        let node = node_id(stream.index(nodes));
-        let what = match stream.below(4) {
-            0 => Fault::Disk {
-                node,
-                fault: PlannedDiskFault::Lie {
-                    for_ms: stream.magnitude(100..=20_000),
-                },
-            },
-            1 => Fault::Disk {
-                node,
-                fault: PlannedDiskFault::LoseWrite { file: file(stream) },
-            },
-            2 => Fault::Wipe {
-                node,
-                down_ms: stream.magnitude(1..=1_000),
-            },
-            _ => Fault::CorruptOffline {
-                node,
-                corruption: *stream.pick(&[
-                    Corruption::FlipBit,
-                    Corruption::Truncate,
-                    Corruption::Zero,
-                ]),
-                file: Glob::new("*.log"),
-                down_ms: stream.magnitude(1..=500),
-                clean: stream.one_in(2),
-            },
-        };
-        let when = Trigger::At(stream.within(1..=lasting_ms.max(1)));
-        plan.faults.push(PlannedFault { when, what });
-    }
-    plan
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 use super::*;
+use crate::budget::Budget;
 
 #[test]
 fn plan_is_drawn_from_the_seed_alone() {

@@ -14,7 +14,8 @@ mod packet;
 mod partitions;
 mod timing;
 
-pub use packet::{Arrival, End, LinkId, LinkProfile, Packet, Side, Stamp};
+pub(crate) use packet::{Arrival, LinkId, Side};
+pub use packet::{End, LinkProfile, Packet, Stamp};
 pub use partitions::{Ends, Jam, NetworkPath};
 
 use partitions::PathFaults;
@@ -52,7 +53,7 @@ struct TcpConnection {
 
 /// All connections of a run.
 #[derive(Debug)]
-pub struct Network {
+pub(crate) struct Network {
     profile: LinkProfile,
     stream: Stream,
     links: BTreeMap<LinkId, TcpConnection>,
@@ -76,7 +77,7 @@ pub enum Outcome {
 impl Network {
     /// Makes a network without connections.
     #[must_use]
-    pub const fn new(profile: LinkProfile, stream: Stream) -> Self {
+    pub(crate) const fn new(profile: LinkProfile, stream: Stream) -> Self {
         Self {
             profile,
             stream,
@@ -89,7 +90,7 @@ impl Network {
     }
 
     /// Opens a connection to a listener and sends the SYN, unless the path is blocked.
-    pub fn dial(
+    pub(crate) fn dial(
         &mut self,
         now: SimTime,
         from: End,
@@ -114,7 +115,7 @@ impl Network {
     }
 
     /// Sends a packet; returns when its last byte leaves and, unless it is dropped, when it arrives.
-    pub fn send(
+    pub(crate) fn send(
         &mut self,
         now: SimTime,
         link: LinkId,
@@ -150,7 +151,7 @@ impl Network {
     }
 
     /// Handles a packet's arrival.
-    pub fn arrive(&mut self, arrival: Arrival) -> Outcome {
+    pub(crate) fn arrive(&mut self, arrival: Arrival) -> Outcome {
         let Arrival { link, to, what } = arrival;
         let Some(known) = self.links.get_mut(&link) else {
             return Outcome::Nothing;
@@ -177,14 +178,14 @@ impl Network {
     }
 
     /// The receiver stops reading a connection.
-    pub fn pause(&mut self, link: LinkId, receiver: Side) {
+    pub(crate) fn pause(&mut self, link: LinkId, receiver: Side) {
         if let Some(link) = self.links.get_mut(&link) {
             link.lanes[receiver.index()].paused = true;
         }
     }
 
     /// Resumes reading; returns the queued packets for immediate delivery.
-    pub fn resume(&mut self, link: LinkId, receiver: Side) -> Vec<Arrival> {
+    pub(crate) fn resume(&mut self, link: LinkId, receiver: Side) -> Vec<Arrival> {
         let Some(known) = self.links.get_mut(&link) else {
             return Vec::new();
         };
@@ -197,7 +198,12 @@ impl Network {
     }
 
     /// Closes one end of a connection; returns the notification for the peer.
-    pub fn close(&mut self, now: SimTime, link: LinkId, by: Side) -> Option<(SimTime, Arrival)> {
+    pub(crate) fn close(
+        &mut self,
+        now: SimTime,
+        link: LinkId,
+        by: Side,
+    ) -> Option<(SimTime, Arrival)> {
         let sent = self.send(now, link, by.other(), Packet::Closed);
         self.forget(link, by);
         sent.and_then(|(_, arrival)| arrival)
@@ -207,7 +213,12 @@ impl Network {
     ///
     /// Peers notice a dead process at once, by a reset that may overtake its data. They notice a dead host much later, or when it
     /// returns and responds with a reset.
-    pub fn lose(&mut self, now: SimTime, end: End, machine: bool) -> Vec<(SimTime, Arrival)> {
+    pub(crate) fn lose(
+        &mut self,
+        now: SimTime,
+        end: End,
+        machine: bool,
+    ) -> Vec<(SimTime, Arrival)> {
         let mut notifications = Vec::new();
         for (link, side) in self.sides_of(end) {
             let delay = if machine {
@@ -228,7 +239,7 @@ impl Network {
     }
 
     /// Resets all connections of an endpoint. Both sides are notified soon, and in-flight data is lost.
-    pub fn reset(&mut self, now: SimTime, end: End) -> Vec<(SimTime, Arrival)> {
+    pub(crate) fn reset(&mut self, now: SimTime, end: End) -> Vec<(SimTime, Arrival)> {
         let mut notifications = Vec::new();
         for id in self.links_of(end) {
             let Some(link) = self.links.get_mut(&id) else {
@@ -249,7 +260,7 @@ impl Network {
     }
 
     /// Silently drops an endpoint's future output on its open connections. Returns their number.
-    pub fn mute(&mut self, end: End) -> usize {
+    pub(crate) fn mute(&mut self, end: End) -> usize {
         let links = self.sides_of(end);
         for (id, side) in &links {
             if let Some(link) = self.links.get_mut(id) {
@@ -260,23 +271,23 @@ impl Network {
     }
 
     /// Everything to and from an end takes longer for a while.
-    pub fn slow(&mut self, end: End, until: SimTime, by_nanos: u64) {
+    pub(crate) fn slow(&mut self, end: End, until: SimTime, by_nanos: u64) {
         self.slow_until.insert(end, (until, by_nanos));
     }
 
     /// Partitions the network until `until`.
-    pub fn partition(&mut self, path: NetworkPath, until: SimTime) {
+    pub(crate) fn partition(&mut self, path: NetworkPath, until: SimTime) {
         self.partitions.add(path, until, ());
     }
 
     /// Throttles and delays a path until `until`.
-    pub fn jam(&mut self, now: SimTime, path: NetworkPath, until: SimTime, jam: Jam) {
+    pub(crate) fn jam(&mut self, now: SimTime, path: NetworkPath, until: SimTime, jam: Jam) {
         self.jams.expire(now);
         self.jams.add(path, until, jam);
     }
 
     /// Holds the traffic on an endpoint's open connections until `until`, and returns their number. New ones are unaffected.
-    pub fn stall(&mut self, end: End, until: SimTime) -> usize {
+    pub(crate) fn stall(&mut self, end: End, until: SimTime) -> usize {
         let links = self.links_of(end);
         for id in &links {
             self.stall_link(*id, until);
@@ -298,7 +309,7 @@ impl Network {
     /// Retransmits the packets held by partitions and stalls that have ended.
     ///
     /// As with TCP's backoff, the retransmission may be delayed by up to the duration of the fault.
-    pub fn release(&mut self, now: SimTime) -> Vec<(SimTime, Arrival)> {
+    pub(crate) fn release(&mut self, now: SimTime) -> Vec<(SimTime, Arrival)> {
         self.partitions.expire(now);
         let sides = [Side::Dialer, Side::Acceptor];
         let ids: Vec<LinkId> = self.links.keys().copied().collect();
@@ -331,7 +342,7 @@ impl Network {
 
     /// Returns whether a network partition blocks traffic to one side of a connection.
     #[must_use]
-    pub fn is_partitioned(&self, now: SimTime, link: LinkId, to: Side) -> bool {
+    pub(crate) fn is_partitioned(&self, now: SimTime, link: LinkId, to: Side) -> bool {
         self.links.get(&link).is_some_and(|link| {
             let (from, to) = (link.ends[to.other().index()], link.ends[to.index()]);
             let mut partitions = self.partitions.on_way(now, (from, to), link.listener);
@@ -364,7 +375,7 @@ impl Network {
     }
 
     /// Ends all temporary faults and random slow packets.
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.slow_until.clear();
         self.partitions.clear();
         self.jams.clear();
@@ -376,7 +387,7 @@ impl Network {
 
     /// Returns both ends of a connection.
     #[must_use]
-    pub fn ends(&self, link: LinkId) -> Option<[End; 2]> {
+    pub(crate) fn ends(&self, link: LinkId) -> Option<[End; 2]> {
         self.links.get(&link).map(|link| link.ends)
     }
 
@@ -388,21 +399,15 @@ impl Network {
 
     /// Returns whether an end of a connection is still there.
     #[must_use]
-    pub fn is_open(&self, link: LinkId, side: Side) -> bool {
+    pub(crate) fn is_open(&self, link: LinkId, side: Side) -> bool {
         self.links
             .get(&link)
             .is_some_and(|link| !link.gone[side.index()])
     }
 
-    /// Returns how many connections an end has.
-    #[must_use]
-    pub fn count(&self, end: End) -> usize {
-        self.links_of(end).len()
-    }
-
     /// Returns a digest of all draws.
     #[must_use]
-    pub fn draws(&self) -> u64 {
+    pub(crate) fn draws(&self) -> u64 {
         self.stream.digest()
     }
 

@@ -6,7 +6,7 @@ use crate::time::SimTime;
 
 /// A connection, unique in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LinkId(pub u64);
+pub(crate) struct LinkId(pub(crate) u64);
 
 /// A network endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,7 +19,7 @@ pub enum End {
 
 /// One of the two ends of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Side {
+pub(crate) enum Side {
     /// The side that connected.
     Dialer,
     /// The side that accepted.
@@ -29,7 +29,7 @@ pub enum Side {
 impl Side {
     /// Returns the other end.
     #[must_use]
-    pub const fn other(self) -> Self {
+    pub(crate) const fn other(self) -> Self {
         match self {
             Self::Dialer => Self::Acceptor,
             Self::Acceptor => Self::Dialer,
@@ -46,13 +46,13 @@ impl Side {
 
 /// A packet in flight to one side of a connection.
 #[derive(Clone, Debug)]
-pub struct Arrival {
+pub(crate) struct Arrival {
     /// The connection.
-    pub link: LinkId,
+    pub(crate) link: LinkId,
     /// The end it travels to.
-    pub to: Side,
+    pub(crate) to: Side,
     /// The packet's content.
-    pub what: Packet,
+    pub(crate) what: Packet,
 }
 
 impl Arrival {

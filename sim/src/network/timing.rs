@@ -27,7 +27,7 @@ impl Network {
 
     /// Returns when the last byte sent to an end so far leaves.
     #[must_use]
-    pub fn busy_until(&self, link: LinkId, to: Side) -> SimTime {
+    pub(crate) fn busy_until(&self, link: LinkId, to: Side) -> SimTime {
         self.links
             .get(&link)
             .map_or(SimTime::START, |link| link.lanes[to.index()].free_at)

@@ -1,9 +1,7 @@
 //! Reads a fault of a plan without a version, as releases up to 0.4.0 saved it. Such a plan counts nodes from 0, and has other names.
 
+use super::node_ids::NODE_MEMBERS;
 use serde_json::{Value, json};
-
-/// The members whose numbers are nodes.
-const NODE_MEMBERS: [&str; 5] = ["Node", "first", "forced", "node", "nodes"];
 
 const MEMBERS: [(&str, &str); 5] = [
     ("Cut", "NetworkPartition"),

@@ -1,6 +1,6 @@
 //! A plan as text, with one fault per line.
 
-use super::{Plan, PlannedFault, migration};
+use super::{Plan, PlannedFault, migration, node_ids::has_invalid_id};
 
 const VERSION_PREFIX: &str = "# version: ";
 /// A plan without the line of its version has version 1.
@@ -24,15 +24,20 @@ impl Plan {
     ///
     /// Returns the invalid line, or the version if a later release wrote the plan.
     pub fn from_text(text: &str) -> Result<Self, PlanError> {
-        let parse = match text
+        let version = text
             .lines()
-            .find_map(|line| line.trim().strip_prefix(VERSION_PREFIX))
-        {
-            None => |text| {
-                serde_json::from_value(migration::from_version_1(serde_json::from_str(text)?))
-            },
-            Some(VERSION) => serde_json::from_str::<PlannedFault>,
+            .find_map(|line| line.trim().strip_prefix(VERSION_PREFIX));
+        let migrate = match version {
+            None => migration::from_version_1,
+            Some(VERSION) => std::convert::identity,
             Some(other) => return Err(PlanError::Version(other.to_owned())),
+        };
+        let parse = |text: &str| -> serde_json::Result<PlannedFault> {
+            let fault = migrate(serde_json::from_str(text)?);
+            if has_invalid_id(&fault, false) {
+                return Err(serde::de::Error::custom("node ids begin at 1"));
+            }
+            serde_json::from_value(fault)
         };
 
         let mut faults = Vec::new();
@@ -96,5 +101,23 @@ mod tests {
         assert_eq!(Plan::from_text(&edited).unwrap(), plan);
         let error = Plan::from_text("{\"when\":1}").unwrap_err().to_string();
         assert!(error.starts_with("line 1 of the plan"), "{error}");
+    }
+
+    #[test]
+    fn plan_of_version_1_has_the_same_faults() {
+        let old = Plan::from_text(include_str!("fixtures/version-1.txt")).unwrap();
+        assert_eq!(old.to_text(), include_str!("fixtures/version-2.txt"));
+    }
+
+    #[test]
+    fn later_version_and_node_0_are_errors() {
+        let error = |text: &str| Plan::from_text(text).unwrap_err().to_string();
+        assert!(error("# version: 3").contains("version \"3\""));
+
+        let join = r#"{"when":{"At":1},"what":{"Join":{"node":0}}}"#;
+        assert_eq!(
+            error(&format!("# version: 2\n{join}")),
+            "line 2 of the plan is no fault: node ids begin at 1"
+        );
     }
 }

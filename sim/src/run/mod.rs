@@ -405,7 +405,7 @@ fn close(
     let (trace, fault_lane) = shown
         .map(|trace| {
             (
-                trace.render_with(watch.shown_lines, &names),
+                trace.render(watch.shown_lines, &names),
                 trace.faults_with(&names),
             )
         })

@@ -83,6 +83,7 @@ fn lasting(text: impl Into<String>, millis: &u64) -> Wording {
     (text.into(), Some(*millis))
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm per fault")]
 fn wording(fault: &Fault, names: &Names) -> Wording {
     match fault {
         Fault::Crash { down_ms, .. } => lasting("crash, down", down_ms),

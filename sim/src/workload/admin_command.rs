@@ -15,7 +15,7 @@ use crate::{
 
 /// The client for one admin operation. It sends to any broker, which forwards to the controller.
 #[derive(Debug)]
-pub struct AdminCommand {
+pub(crate) struct AdminCommand {
     order: Order,
     versions: Versions,
     router: Router<()>,
@@ -28,7 +28,7 @@ pub struct AdminCommand {
 impl AdminCommand {
     /// Creates the client; `number` selects the bootstrap node.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         number: usize,
         nodes: usize,
         order: Order,

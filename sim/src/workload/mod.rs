@@ -20,7 +20,7 @@ mod shipped;
 mod wire;
 
 pub(crate) use self::admin::configure_topic;
-pub use admin_command::AdminCommand;
+pub(crate) use admin_command::AdminCommand;
 pub(crate) use audit::transactions::{final_read, processor};
 pub(crate) use audit::{AuditPlan, PREFIX as AUDIT_PREFIX};
 pub(crate) use audit::{linking, schemas, share, tenant};
@@ -29,7 +29,7 @@ pub(crate) use idempotent::IdempotentProducer;
 pub(crate) use member::Member;
 pub use operator::Operator;
 pub use producer::{Producer, ProducerProfile};
-pub use reader::{Reader, ReaderProfile};
+pub(crate) use reader::{Reader, ReaderProfile};
 pub use recreation::Recreation;
 pub use setup::{SetUp, TopicPlan};
 #[cfg(all(feature = "madsim", madsim))]

@@ -20,28 +20,28 @@ use crate::{
 
 /// A reader's settings.
 #[derive(Clone, Debug)]
-pub struct ReaderProfile {
+pub(crate) struct ReaderProfile {
     /// The partitions to read.
-    pub targets: Vec<Target>,
+    pub(crate) targets: Vec<Target>,
     /// `fetch.max.wait.ms`.
-    pub max_wait_ms: u64,
+    pub(crate) max_wait_ms: u64,
     /// `max.partition.fetch.bytes`.
-    pub max_bytes: u64,
+    pub(crate) max_bytes: u64,
     /// Milliseconds between polls that found something.
-    pub pause_ms: (u64, u64),
+    pub(crate) pause_ms: (u64, u64),
     /// How many polls per thousand are preceded by ListOffsets for the log start and end.
-    pub bounds_permille: u32,
+    pub(crate) bounds_permille: u32,
     /// Its rack (`client.rack`): it reads from the replica that the leader names.
-    pub rack: Option<String>,
+    pub(crate) rack: Option<String>,
     /// Whether it trusts OFFSET_OUT_OF_RANGE from a follower, as clients did before KIP-392.
-    pub believes_followers: bool,
+    pub(crate) believes_followers: bool,
     /// Whether it uses topic ids. It then sends no ListOffsets, which takes only names.
-    pub by_id: bool,
+    pub(crate) by_id: bool,
 }
 
 /// A reading client.
 #[derive(Debug)]
-pub struct Reader {
+pub(crate) struct Reader {
     profile: ReaderProfile,
     versions: Versions,
     router: Router<Job>,
@@ -78,7 +78,12 @@ enum Job {
 impl Reader {
     /// Creates a reader; `number` selects the bootstrap node.
     #[must_use]
-    pub fn new(number: usize, nodes: usize, profile: ReaderProfile, mut stream: Stream) -> Self {
+    pub(crate) fn new(
+        number: usize,
+        nodes: usize,
+        profile: ReaderProfile,
+        mut stream: Stream,
+    ) -> Self {
         let mut versions = Versions::for_nodes(nodes, &mut stream);
         if profile.rack.is_some() {
             versions = versions.with_racks();

@@ -16,7 +16,7 @@ use super::{
 
 /// The layer that a value comes from, as `DescribeConfigs` reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ConfigSource {
+pub(crate) enum ConfigSource {
     /// Set for the topic.
     Topic,
     /// Set for this broker at run time.
@@ -32,7 +32,7 @@ pub enum ConfigSource {
 impl ConfigSource {
     /// Returns Kafka's number of the layer.
     #[must_use]
-    pub const fn code(self) -> i8 {
+    pub(crate) const fn code(self) -> i8 {
         match self {
             Self::Topic => 1,
             Self::DynamicBroker => 2,
@@ -45,22 +45,22 @@ impl ConfigSource {
 
 /// A value and the layer it comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EffectiveValue {
+pub(crate) struct EffectiveValue {
     /// The value as text, `None` for null.
-    pub text: Option<String>,
+    pub(crate) text: Option<String>,
     /// The layer.
-    pub source: ConfigSource,
+    pub(crate) source: ConfigSource,
 }
 
 /// One entry of a config's synonyms in a `DescribeConfigs` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SynonymValue {
+pub(crate) struct SynonymValue {
     /// The name under which it is set.
-    pub name: String,
+    pub(crate) name: String,
     /// The value; `None` if it must not be shown.
-    pub value: Option<String>,
+    pub(crate) value: Option<String>,
     /// The layer.
-    pub source: ConfigSource,
+    pub(crate) source: ConfigSource,
 }
 
 /// The default log config and the broker configs that affect it. Cached, because every topic needs it.
@@ -160,7 +160,7 @@ impl<'layers> Layers<'layers> {
 
     /// Returns the effective value of broker config `name`, formatted as Kafka does.
     #[must_use]
-    pub fn broker_value(&self, name: &str) -> EffectiveValue {
+    pub(crate) fn broker_value(&self, name: &str) -> EffectiveValue {
         let (text, source) = self.raw_broker_value(name);
         let plain = match broker_key(name) {
             Some(key) => text
@@ -182,7 +182,7 @@ impl<'layers> Layers<'layers> {
 
     /// Returns the value of broker config `name` that applies, if it is an integer.
     #[must_use]
-    pub fn broker_number(&self, name: &str) -> Option<i64> {
+    pub(crate) fn broker_number(&self, name: &str) -> Option<i64> {
         broker_key(name)?
             .parse(self.raw_applied_text(name)?)
             .ok()?
@@ -202,7 +202,7 @@ impl<'layers> Layers<'layers> {
 
     /// Returns the names that `DescribeConfigs` lists for this broker: defined configs, and unknown ones that are set.
     #[must_use]
-    pub fn broker_names(&self) -> Vec<String> {
+    pub(crate) fn broker_names(&self) -> Vec<String> {
         let set = [self.fixed.values(), self.cluster_default, self.broker];
         let shown = |key: &&ConfigKey| {
             // The three quota configs are listed only if they are set.
@@ -225,7 +225,7 @@ impl<'layers> Layers<'layers> {
 
     /// Returns the synonyms of broker config `name`, highest precedence first, with the same omissions as Kafka.
     #[must_use]
-    pub fn broker_synonyms(&self, name: &str, hide: bool) -> Vec<SynonymValue> {
+    pub(crate) fn broker_synonyms(&self, name: &str, hide: bool) -> Vec<SynonymValue> {
         let group = broker_config_group(name);
         let own = [name];
         let names: &[&str] = if group.is_empty() { &own } else { group };
@@ -269,7 +269,7 @@ impl<'layers> Layers<'layers> {
     /// Returns the value that topic config `name` has where the topic itself sets none, as the controller sees it:
     /// the text as it was set, hours and minutes converted.
     #[must_use]
-    pub fn topic_default(&self, name: &str) -> EffectiveValue {
+    pub(crate) fn topic_default(&self, name: &str) -> EffectiveValue {
         let synonyms = topic_synonyms(name);
         let set = [
             (ConfigSource::StaticBroker, self.fixed.agreed()),
@@ -298,7 +298,7 @@ impl<'layers> Layers<'layers> {
 
     /// Returns the value that a topic config has where the topic itself sets none, in Kafka's plain form.
     #[must_use]
-    pub fn topic_default_plain(&self, key: &ConfigKey) -> Option<String> {
+    pub(crate) fn topic_default_plain(&self, key: &ConfigKey) -> Option<String> {
         let text = key.synonyms().iter().find_map(|(broker_name, conversion)| {
             conversion.convert(&self.applied_text(broker_name)?)
         });
@@ -313,7 +313,7 @@ impl<'layers> Layers<'layers> {
 
     /// Returns the log config of a topic without overrides.
     #[must_use]
-    pub fn log_defaults(&self) -> LogConfig {
+    pub(crate) fn log_defaults(&self) -> LogConfig {
         let (names, config) = &*LOG_DEFAULTS;
         if self.set_any(names) {
             return self.read_log_defaults();
@@ -340,7 +340,7 @@ impl<'layers> Layers<'layers> {
     ///
     /// # Errors
     /// If an override is invalid; unknown names are ignored.
-    pub fn log_config(&self, overrides: &OverrideMap) -> Result<LogConfig, ConfigError> {
+    pub(crate) fn log_config(&self, overrides: &OverrideMap) -> Result<LogConfig, ConfigError> {
         self.log_defaults().with_overrides(overrides)
     }
 

@@ -34,7 +34,7 @@ pub(super) const VALUE_CHARS_MAX: usize = 32_767;
 pub(super) const VALUE_TOO_LONG: &str = "The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes.";
 
 /// Alters configs; each resource succeeds or fails atomically and independently.
-pub fn alter_configs(
+pub(crate) fn alter_configs(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     request: &IncrementalAlterConfigsRequestData,

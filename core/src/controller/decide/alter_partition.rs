@@ -26,21 +26,12 @@ use crate::{
 /// The first version that names the epoch of each member.
 const MEMBER_EPOCHS_SINCE: i16 = 3;
 
-/// Handles ISR changes that a leader proposes; each partition succeeds or fails independently.
+/// Handles ISR changes that a leader proposes; each partition succeeds or fails independently. `successor` names the replica that waits
+/// for a partition's leader to resign.
 ///
 /// # Errors
 /// If the sender is not registered with that broker epoch.
-pub fn alter_partition(
-    image: &MetadataImage,
-    context: &DecisionContext<'_>,
-    request: &AlterPartitionRequestData,
-    version: i16,
-) -> Result<Decision<AlterPartitionResponseData>, ApiError> {
-    alter_partition_for(image, context, &|_| None, request, version)
-}
-
-/// Like [`alter_partition`], where `successor` names the replica that waits for a partition's leader to resign.
-pub(in crate::controller) fn alter_partition_for(
+pub(in crate::controller) fn alter_partition(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     successor: &dyn Fn(TopicIdPartition) -> Option<NodeId>,

@@ -33,7 +33,7 @@ pub struct AutoCreation {
 ///
 /// As in Kafka, names are validated first, the topic gets the default partition count and replication factor, and the client sees
 /// only that it does not exist yet. Internal topics use their own settings.
-pub fn auto_create_topics(
+pub(crate) fn auto_create_topics(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     rng: &mut dyn Rng,

@@ -11,18 +11,21 @@ use crate::{
 
 /// The inputs from which the first leader builds the bootstrap records.
 #[derive(Clone, Debug)]
-pub struct BootstrapContext<'context> {
+pub(crate) struct BootstrapContext<'context> {
     /// The cluster id: newly generated, or verbatim from `meta.properties`.
-    pub cluster_id: String,
+    pub(crate) cluster_id: String,
     /// The voters that reported an empty log.
-    pub voters: Vec<VoterV1>,
+    pub(crate) voters: Vec<VoterV1>,
     /// The settings of this node.
-    pub layers: Layers<'context>,
+    pub(crate) layers: Layers<'context>,
 }
 
 /// Returns the bootstrap records; none if the cluster is already bootstrapped.
 #[must_use]
-pub fn bootstrap_records(image: &MetadataImage, context: &BootstrapContext<'_>) -> Vec<Record> {
+pub(crate) fn bootstrap_records(
+    image: &MetadataImage,
+    context: &BootstrapContext<'_>,
+) -> Vec<Record> {
     if image.cluster_id().is_some() {
         return Vec::new();
     }

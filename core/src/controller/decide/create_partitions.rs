@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Adds partitions to existing topics; each topic succeeds or fails independently.
-pub fn create_partitions(
+pub(crate) fn create_partitions(
     image: &MetadataImage,
     rng: &mut dyn Rng,
     request: &CreatePartitionsRequestData,

@@ -27,7 +27,7 @@ use crate::{
 const PARTITIONS_PER_REQUEST_MAX: i64 = 10_000;
 
 /// Creates topics. Each succeeds or fails independently, but too many partitions or an expired timeout fail the whole request.
-pub fn create_topics(
+pub(crate) fn create_topics(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     rng: &mut dyn Rng,

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Deletes topics by name or by id.
-pub fn delete_topics(
+pub(crate) fn delete_topics(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     request: &DeleteTopicsRequestData,

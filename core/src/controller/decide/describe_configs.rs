@@ -33,7 +33,7 @@ const SOURCE_GROUP: i8 = 8;
 
 /// Describes configs of topics, of groups and of this broker.
 #[must_use]
-pub fn describe_configs(
+pub(crate) fn describe_configs(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     request: &DescribeConfigsRequestData,

@@ -24,17 +24,9 @@ use crate::{
 
 /// Elects leaders; each partition succeeds or fails independently.
 ///
-/// A null topic list means all partitions, and the response then omits those that need no election.
-pub fn elect_leaders(
-    image: &MetadataImage,
-    context: &DecisionContext<'_>,
-    request: &ElectLeadersRequestData,
-) -> Decision<ElectLeadersResponseData> {
-    elect_leaders_by(image, context, None, request)
-}
-
-/// Like [`elect_leaders`], but an unclean election picks the best reported log, and fails until all live replicas have reported.
-pub(in crate::controller) fn elect_leaders_by(
+/// A null topic list means all partitions, and the response then omits those that need no election. With `reports`, an unclean
+/// election picks the best reported log, and fails until all live replicas have reported.
+pub(in crate::controller) fn elect_leaders(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     reports: Option<&LogReports>,

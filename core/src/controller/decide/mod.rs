@@ -40,20 +40,20 @@ mod topic_name;
 mod unregister;
 mod update_features;
 
+pub(crate) use self::{
+    alter_configs::alter_configs, create_partitions::create_partitions,
+    create_topics::create_topics, delete_topics::delete_topics, describe_configs::describe_configs,
+    sweep::Sweep, topic_name::INTERNAL_TOPICS,
+};
 pub use self::{
-    alter_configs::alter_configs,
-    alter_partition::alter_partition,
-    auto_create::{AutoCreation, auto_create_topics},
+    auto_create::AutoCreation,
+    topic_name::{invalid_topic_name, is_internal_topic},
+};
+pub(crate) use self::{
+    auto_create::auto_create_topics,
     bootstrap::{BootstrapContext, bootstrap_records},
-    brokers::{BrokerSession, HeartbeatDecision, broker_heartbeat, fence_broker},
-    create_partitions::create_partitions,
-    create_topics::create_topics,
-    delete_topics::delete_topics,
-    describe_configs::describe_configs,
-    elect_leaders::elect_leaders,
+    brokers::{BrokerSession, broker_heartbeat, fence_broker},
     registration::{RegistrationStep, register_broker},
-    sweep::{SLICE_PARTITIONS_MAX, Slice, Sweep, sweep_slice},
-    topic_name::{INTERNAL_TOPICS, invalid_topic_name, is_internal_topic},
 };
 pub(crate) use self::{
     auto_create::{creatable, min_isr_setting},
@@ -61,13 +61,13 @@ pub(crate) use self::{
 };
 
 pub(super) use self::{
-    alter_partition::alter_partition_for,
-    elect_leaders::elect_leaders_by,
+    alter_partition::alter_partition,
+    elect_leaders::elect_leaders,
     election_config::may_lead,
     log_election::LogReports,
     reassignments::{alter_reassignments, list_reassignments},
     replica_set::{complete_reassignments, start_move},
-    sweep::sweep_slice_by,
+    sweep::sweep_slice,
     unregister::unregister_broker,
 };
 
@@ -89,13 +89,13 @@ use crate::{
 };
 
 /// The most records that one request may lead to, so that they fit one atomic batch.
-pub const RECORDS_PER_REQUEST_MAX: usize = 10_000;
+pub(crate) const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
 /// The error message for a request that exceeds that limit.
-pub const EXCESSIVELY_LARGE: &str = "Unable to perform excessively large batch operation. The limit is 10000 metadata records (one per topic, partition and config) or 8 MiB per request.";
+pub(crate) const EXCESSIVELY_LARGE: &str = "Unable to perform excessively large batch operation. The limit is 10000 metadata records (one per topic, partition and config) or 8 MiB per request.";
 
 /// The most entries of one response that get an error message, since a message is larger than the request entry that causes it.
-pub const MESSAGES_PER_RESPONSE_MAX: usize = 1_000;
+pub(crate) const MESSAGES_PER_RESPONSE_MAX: usize = 1_000;
 
 /// The records to append, and the response to send once they are committed. Kafka calls this a `ControllerResult`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -27,7 +27,7 @@ use crate::{
 /// The next step of a registration.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
-pub enum RegistrationStep {
+pub(crate) enum RegistrationStep {
     /// The previous incarnation still needs cleanup: append these records and call again.
     Cleanup(Vec<Record>),
     /// The broker is registered.
@@ -38,7 +38,7 @@ pub enum RegistrationStep {
 ///
 /// # Errors
 /// If the broker may not register.
-pub fn register_broker(
+pub(crate) fn register_broker(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     request: &BrokerRegistrationRequestData,

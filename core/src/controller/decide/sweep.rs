@@ -20,12 +20,9 @@ use crate::{
     planted::Planted,
 };
 
-/// The most partitions that one slice looks at.
-pub const SLICE_PARTITIONS_MAX: usize = Capacity::ControllerSlice.default_size();
-
 /// A pass over partitions that updates their ISRs or leaders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sweep {
+pub(crate) enum Sweep {
     /// Remove a broker from the ISRs in which it is inactive or its replica is offline.
     Unfit(NodeId),
     /// Elect leaders for leaderless partitions.
@@ -37,28 +34,17 @@ pub enum Sweep {
 /// A part of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-pub struct Slice {
+pub(crate) struct Slice {
     /// Changes of partitions.
-    pub records: Vec<Record>,
+    pub(crate) records: Vec<Record>,
     /// How many partitions were looked at.
-    pub seen: usize,
+    pub(crate) seen: usize,
     /// The partition after which the next slice resumes; `None` when the sweep is complete.
-    pub after: Option<TopicIdPartition>,
+    pub(crate) after: Option<TopicIdPartition>,
 }
 
 /// Processes the next partitions of a sweep, at most `limit`.
-pub fn sweep_slice(
-    image: &MetadataImage,
-    context: &DecisionContext<'_>,
-    sweep: Sweep,
-    after: Option<TopicIdPartition>,
-    limit: usize,
-) -> Slice {
-    sweep_slice_by(image, context, None, (sweep, after), limit)
-}
-
-/// Like [`sweep_slice`], with the reported logs.
-pub(in crate::controller) fn sweep_slice_by(
+pub(in crate::controller) fn sweep_slice(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     reports: Option<&LogReports>,

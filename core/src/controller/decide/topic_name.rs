@@ -3,7 +3,8 @@
 use crate::controller::image::{MetadataImage, published::broker_that_ignores_case};
 
 /// Topics that clients may not write to: group offsets, transaction states and share group states.
-pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
+pub(crate) const INTERNAL_TOPICS: [&str; 3] =
+    [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 

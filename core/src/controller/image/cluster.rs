@@ -53,7 +53,7 @@ impl BrokerImage {
 
     /// Makes the record that describes the whole registration.
     #[must_use]
-    pub fn to_record(&self) -> RegisterBrokerV1 {
+    pub(crate) fn to_record(&self) -> RegisterBrokerV1 {
         RegisterBrokerV1 {
             broker_id: self.id,
             broker_epoch: self.epoch,

@@ -148,10 +148,9 @@ impl MetadataImage {
                 self.next_producer_id = record.next_producer_id;
                 Ok(Change::None)
             }
-            Record::ClearElr(record) => {
-                let cleared = self.topics.clear_elr(record.topic_name.as_deref());
-                Ok(Change::ElrCleared(cleared))
-            }
+            Record::ClearElr(it) => Ok(Change::ElrCleared(
+                self.topics.clear_elr(it.topic_name.as_deref()),
+            )),
         }
     }
 
@@ -359,7 +358,8 @@ impl MetadataImage {
 
     /// Returns the number of topics.
     #[must_use]
-    pub fn topic_count(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
@@ -371,7 +371,7 @@ impl MetadataImage {
 
     /// Returns a topic whose name collides with `name` in metrics, where `.` and `_` are the same.
     #[must_use]
-    pub fn colliding_topic(&self, name: &str) -> Option<&TopicName> {
+    pub(crate) fn colliding_topic(&self, name: &str) -> Option<&TopicName> {
         self.topics.colliding(name)
     }
 
@@ -381,7 +381,7 @@ impl MetadataImage {
     }
 
     /// Returns the partitions with `broker` in their ISR, or the leaderless ones for [`NO_LEADER`].
-    pub fn partitions_in_sync_with(
+    pub(crate) fn partitions_in_sync_with(
         &self,
         broker: NodeId,
     ) -> impl Iterator<Item = TopicIdPartition> + use<'_> {
@@ -389,7 +389,7 @@ impl MetadataImage {
     }
 
     /// Like [`Self::partitions_in_sync_with`], but resumes after a given partition, in id order.
-    pub fn partitions_in_sync_after(
+    pub(crate) fn partitions_in_sync_after(
         &self,
         broker: NodeId,
         after: Option<TopicIdPartition>,
@@ -398,7 +398,7 @@ impl MetadataImage {
     }
 
     /// Returns the partitions with `broker` in their ELR (KIP-966).
-    pub fn partitions_eligible_for(
+    pub(crate) fn partitions_eligible_for(
         &self,
         broker: NodeId,
     ) -> impl Iterator<Item = TopicIdPartition> + use<'_> {
@@ -406,7 +406,7 @@ impl MetadataImage {
     }
 
     /// Returns the partitions whose leader is not the preferred replica, resuming after a given one.
-    pub fn partitions_led_elsewhere(
+    pub(crate) fn partitions_led_elsewhere(
         &self,
         after: Option<TopicIdPartition>,
     ) -> impl Iterator<Item = TopicIdPartition> + use<'_> {

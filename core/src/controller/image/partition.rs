@@ -39,7 +39,7 @@ pub struct PartitionImage {
 impl PartitionImage {
     /// Makes the image of a partition from its record.
     #[must_use]
-    pub fn from_record(record: &PartitionV1) -> Self {
+    pub(crate) fn from_record(record: &PartitionV1) -> Self {
         Self {
             replicas: record.replicas.clone(),
             directories: record.directories.clone(),
@@ -57,7 +57,7 @@ impl PartitionImage {
 
     /// Makes the record that describes the whole partition.
     #[must_use]
-    pub fn to_record(&self, topic_id: Uuid, partition_id: i32) -> PartitionV1 {
+    pub(crate) fn to_record(&self, topic_id: Uuid, partition_id: i32) -> PartitionV1 {
         PartitionV1 {
             topic_id,
             partition_id,
@@ -87,7 +87,7 @@ impl PartitionImage {
 
     /// Returns whether the first replica leads.
     #[must_use]
-    pub fn has_preferred_leader(&self) -> bool {
+    pub(crate) fn has_preferred_leader(&self) -> bool {
         self.replicas.first() == Some(&self.leader)
     }
 
@@ -101,7 +101,7 @@ impl PartitionImage {
 
     /// Returns whether `change` elects a leader from outside the ISR and ELR, which may lose records.
     #[must_use]
-    pub fn would_elect_uncleanly(&self, change: &PartitionChangeV1) -> bool {
+    pub(crate) fn would_elect_uncleanly(&self, change: &PartitionChangeV1) -> bool {
         change.leader.is_some_and(|leader| {
             leader != NO_LEADER
                 && (change.leader_recovering == Some(true)

@@ -17,7 +17,7 @@ use crate::{
 impl MetadataImage {
     /// Returns the shortest list of records that builds this image from nothing, in an order fixed by names.
     #[must_use]
-    pub fn to_snapshot_records(&self) -> Vec<Record> {
+    pub(crate) fn to_snapshot_records(&self) -> Vec<Record> {
         let mut records = Vec::new();
         self.for_each_record(&mut |record| records.push(record));
         records

@@ -90,6 +90,7 @@ impl Topics {
         names.map(|(name, _)| name.as_str())
     }
 
+    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.by_id.len()
     }

@@ -39,9 +39,9 @@ use super::{
     batch_size::{BatchSize, fits_one_batch, separable_prefix},
     decide::{
         Decision, DecisionContext, EXCESSIVELY_LARGE, Sweep, acls, allocate_producer_ids,
-        alter_configs, alter_partition_for, assign_replicas_to_dirs, auto_create_topics,
-        client_quotas, create_partitions, create_topics, credentials::alter_credentials,
-        delete_topics, elect_leaders_by, replace_configs, update_features,
+        alter_configs, alter_partition, assign_replicas_to_dirs, auto_create_topics, client_quotas,
+        create_partitions, create_topics, credentials::alter_credentials, delete_topics,
+        elect_leaders, replace_configs, update_features,
     },
     features::VoterFeatures,
     image::{Change, MetadataImage, ReplayError},
@@ -111,7 +111,11 @@ impl Controller {
     ///
     /// # Panics
     /// If this controller is active, and so already has all committed records.
-    pub fn load_snapshot(&mut self, end: Offset, records: &[Record]) -> Result<(), ReplayError> {
+    pub(crate) fn load_snapshot(
+        &mut self,
+        end: Offset,
+        records: &[Record],
+    ) -> Result<(), ReplayError> {
         assert!(self.leading.is_none(), "a leader never loads a snapshot");
         let mut image = MetadataImage::new();
         for record in records {
@@ -126,7 +130,7 @@ impl Controller {
     ///
     /// # Errors
     /// If a record is inconsistent with the image, which is fatal.
-    pub fn replay_committed(
+    pub(crate) fn replay_committed(
         &mut self,
         base_offset: Offset,
         records: &[Record],
@@ -143,7 +147,7 @@ impl Controller {
     }
 
     /// Skips the Raft control records below `end`.
-    pub fn skip_to(&mut self, end: Offset) {
+    pub(crate) fn skip_to(&mut self, end: Offset) {
         self.committed_end = self.committed_end.max(end);
     }
 
@@ -158,7 +162,7 @@ impl Controller {
     ///
     /// # Panics
     /// If it is already active.
-    pub fn become_leader(&mut self, now: Instant, epoch: Epoch, log_end: Offset) {
+    pub(crate) fn become_leader(&mut self, now: Instant, epoch: Epoch, log_end: Offset) {
         assert!(
             self.leading.is_none(),
             "a leader resigns before it leads again"
@@ -181,7 +185,7 @@ impl Controller {
     }
 
     /// Becomes a standby: fails parked requests with `NotController` and discards uncommitted state.
-    pub fn resign(&mut self) {
+    pub(crate) fn resign(&mut self) {
         // Batches that the quorum has not taken yet must not reach it in another epoch.
         self.outputs
             .retain(|output| matches!(output, ControllerOutput::Reply(..)));
@@ -297,7 +301,7 @@ impl Controller {
     }
 
     /// Appends records that belong to no request, such as the bootstrap records.
-    pub fn append_own(&mut self, records: Vec<Record>) {
+    pub(crate) fn append_own(&mut self, records: Vec<Record>) {
         if let Some(leading) = &mut self.leading {
             leading.append(records, &mut self.outputs);
             leading.emit_batch(&mut self.outputs);
@@ -322,7 +326,7 @@ impl Controller {
     ///
     /// # Panics
     /// If the base offset is not the expected one: broker epochs are offsets, and would be wrong.
-    pub fn on_appended(&mut self, base_offset: Offset) {
+    pub(crate) fn on_appended(&mut self, base_offset: Offset) {
         if let Some(leading) = &mut self.leading {
             leading.on_appended(base_offset);
         }
@@ -332,7 +336,7 @@ impl Controller {
     ///
     /// # Errors
     /// If a record is inconsistent with the image. It was replayed speculatively before, so this is a fatal bug.
-    pub fn on_committed(&mut self, end: Offset) -> Result<Vec<Change>, ReplayError> {
+    pub(crate) fn on_committed(&mut self, end: Offset) -> Result<Vec<Change>, ReplayError> {
         let Some(leading) = &mut self.leading else {
             return Ok(Vec::new());
         };
@@ -361,7 +365,7 @@ impl Controller {
 
     /// Returns the epoch of leadership, while this node leads.
     #[must_use]
-    pub fn leading_epoch(&self) -> Option<Epoch> {
+    pub(crate) fn leading_epoch(&self) -> Option<Epoch> {
         self.leading.as_ref().map(|leading| leading.epoch)
     }
 
@@ -405,12 +409,12 @@ impl Controller {
                     ..AlterPartitionResponseData::default()
                 };
                 let successor = |key| leading.balancer.handovers.successor(image, key);
-                alter_partition_for(image, &context, &successor, data, *version)
+                alter_partition(image, &context, &successor, data, *version)
                     .unwrap_or_else(|error| Decision::reply_only(rejected(error.code.code())))
                     .map(ControllerReply::AlterPartition)
             }
             ControllerRequest::ElectLeaders(data) => {
-                elect_leaders_by(image, &context, Some(&leading.log_reports), data)
+                elect_leaders(image, &context, Some(&leading.log_reports), data)
                     .map(ControllerReply::ElectLeaders)
             }
             ControllerRequest::RegisterBroker(_)

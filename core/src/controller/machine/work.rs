@@ -10,7 +10,7 @@ use crate::{
     capacity::Capacity,
     config::BrokerSettings,
     controller::{
-        decide::{Sweep, fence_broker, sweep_slice_by},
+        decide::{Sweep, fence_broker, sweep_slice},
         image::{MetadataImage, NO_LEADER},
         messages::BrokerRegistrationRequestData,
         request::Ticket,
@@ -222,7 +222,7 @@ impl Controller {
             return 0;
         };
         let (image, reports) = (&leading.speculative, Some(&leading.log_reports));
-        let slice = sweep_slice_by(image, &context, reports, (sweep, after), limit);
+        let slice = sweep_slice(image, &context, reports, (sweep, after), limit);
         if sweep == Sweep::Preferred {
             self.append_planned(slice.records);
         } else if let Some(leading) = &mut self.leading {

@@ -39,7 +39,7 @@ use crate::{
 
 /// The limits on the memory of pending requests.
 #[derive(Clone, Copy, Debug)]
-pub struct Budget {
+pub(crate) struct Budget {
     /// The bytes of pending requests at which reading from a connection pauses.
     pub connection_bytes: usize,
     /// The bytes of pending Produce requests, over all connections, at which reading pauses from the producers with the most.
@@ -68,7 +68,7 @@ fn is_produce(frame: &Bytes) -> bool {
 
 /// All connections of a broker.
 #[derive(Debug)]
-pub struct Connections {
+pub(crate) struct Connections {
     connections: BTreeMap<ConnectionId, Connection>,
     /// The connections that are paused for the total of all producers.
     crowded: BTreeSet<ConnectionId>,
@@ -88,7 +88,7 @@ pub struct Connections {
 impl Connections {
     /// Creates an empty connection table.
     #[must_use]
-    pub const fn new(budget: Budget) -> Self {
+    pub(crate) const fn new(budget: Budget) -> Self {
         let connections = BTreeMap::new();
         Self {
             connections,
@@ -123,13 +123,13 @@ impl Connections {
     }
 
     /// Registers an accepted connection.
-    pub fn on_connected(&mut self, connection: ConnectionId, listener: u16, peer: IpAddr) {
+    pub(crate) fn on_connected(&mut self, connection: ConnectionId, listener: u16, peer: IpAddr) {
         let state = Connection::new(listener, peer);
         self.connections.insert(connection, state);
     }
 
     /// Records that all responses so far have reached the socket; returns whether that unblocks the next request.
-    pub fn on_sent(&mut self, connection: ConnectionId) -> bool {
+    pub(crate) fn on_sent(&mut self, connection: ConnectionId) -> bool {
         if let Some(state) = self.connections.get_mut(&connection) {
             state.unsent_bytes = 0;
             state.account(connection, &mut self.memory, &mut self.produces);
@@ -138,7 +138,7 @@ impl Connections {
     }
 
     /// Blocks or unblocks the requests queued behind this one.
-    pub fn hold(&mut self, token: RequestToken, is_held: bool) {
+    pub(crate) fn hold(&mut self, token: RequestToken, is_held: bool) {
         let state = self.connections.get_mut(&token.connection);
         let mut requests = state.into_iter().flat_map(|state| &mut state.in_flight);
         if let Some(request) = requests.find(|request| request.seq == token.seq) {
@@ -287,7 +287,7 @@ impl Connections {
 
     /// Returns the listener that accepted a connection.
     #[must_use]
-    pub fn listener(&self, connection: ConnectionId) -> Option<u16> {
+    pub(crate) fn listener(&self, connection: ConnectionId) -> Option<u16> {
         self.connections
             .get(&connection)
             .map(|state| state.listener)
@@ -308,14 +308,14 @@ impl Connections {
 
     /// Returns the client's address, or the unspecified address once the connection is closed.
     #[must_use]
-    pub fn peer(&self, connection: ConnectionId) -> IpAddr {
+    pub(crate) fn peer(&self, connection: ConnectionId) -> IpAddr {
         let state = self.connections.get(&connection);
         state.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |state| state.peer)
     }
 
     /// Returns whether the client is still connected, and has not ended its stream.
     #[must_use]
-    pub fn is_open(&self, connection: ConnectionId) -> bool {
+    pub(crate) fn is_open(&self, connection: ConnectionId) -> bool {
         self.connections
             .get(&connection)
             .is_some_and(|state| state.stream == Stream::Open)
@@ -323,7 +323,7 @@ impl Connections {
 
     /// Returns whether reading from a connection is paused or over. A disconnect goes unnoticed meanwhile.
     #[must_use]
-    pub fn is_paused(&self, connection: ConnectionId) -> bool {
+    pub(crate) fn is_paused(&self, connection: ConnectionId) -> bool {
         self.connections
             .get(&connection)
             .is_some_and(|it| it.paused || it.stream == Stream::Ended)
@@ -331,13 +331,13 @@ impl Connections {
 
     /// Returns the number of queued and executing requests.
     #[must_use]
-    pub fn pending_requests(&self) -> usize {
+    pub(crate) fn pending_requests(&self) -> usize {
         self.connections.values().map(Connection::frames).sum()
     }
 
     /// Returns how many requests are being executed.
     #[must_use]
-    pub fn executing(&self) -> usize {
+    pub(crate) fn executing(&self) -> usize {
         self.connections
             .values()
             .map(|state| state.in_flight.len())
@@ -346,7 +346,7 @@ impl Connections {
 
     /// Returns all connections, in the order of their ids.
     #[must_use]
-    pub fn ids(&self) -> Vec<ConnectionId> {
+    pub(crate) fn ids(&self) -> Vec<ConnectionId> {
         self.connections.keys().copied().collect()
     }
 

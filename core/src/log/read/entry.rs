@@ -67,7 +67,7 @@ impl Log {
     }
 
     /// Looks up an offset by timestamp. Records below the log start are never found.
-    pub fn lookup_time(
+    pub(crate) fn lookup_time(
         &mut self,
         cx: &mut LogContext<'_>,
         id: ReadId,

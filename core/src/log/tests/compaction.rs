@@ -128,9 +128,10 @@ fn live(rows: &[Row]) -> Vec<Row> {
 }
 
 fn short_max_lag() -> LogConfig {
-    let mut config = LogConfig::default();
-    config.max_compaction_lag_ms = 2000;
-    config
+    LogConfig {
+        max_compaction_lag_ms: 2000,
+        ..LogConfig::default()
+    }
 }
 
 fn start(host: &mut Host, config: &LogConfig, high_watermark: Offset, map_bytes: usize) {
@@ -385,8 +386,10 @@ fn min_lag_of_records_without_timestamps_counts_from_the_last_write() {
         write(&mut host);
     }
     let (end, size) = (host.log.end(), host.log.segments()[0].size);
-    let mut config = LogConfig::default();
-    config.min_compaction_lag_ms = 4_000;
+    let config = LogConfig {
+        min_compaction_lag_ms: 4_000,
+        ..LogConfig::default()
+    };
     clean_with(&mut host, &config, end);
     assert_eq!(host.log.segments()[0].size, size);
     wait(&mut host, 4_000);
@@ -749,8 +752,10 @@ fn flipped_bit_in_a_time_index_does_not_extend_the_min_lag() {
     disk.tamper(&path, |index| super::trimming::postdate_last_entry(index));
     let mut host = Host::opened(disk, compacted(), hint);
     host.now = now;
-    let mut config = LogConfig::default();
-    config.min_compaction_lag_ms = 1;
+    let config = LogConfig {
+        min_compaction_lag_ms: 1,
+        ..LogConfig::default()
+    };
     let end = host.log.end();
     (0..3).for_each(|_| assert!(clean_with(&mut host, &config, end)));
     assert!(host.log.first_dirty_offset() > 0);

@@ -208,7 +208,7 @@ impl FlushedOffsets {
     }
 
     /// Takes the logs whose lowered offsets are durable.
-    pub fn take_lowered(&mut self) -> Vec<TopicIdPartition> {
+    pub(crate) fn take_lowered(&mut self) -> Vec<TopicIdPartition> {
         std::mem::take(&mut self.lowered).into_iter().collect()
     }
 
@@ -294,7 +294,7 @@ impl FlushedOffsets {
 
     /// Returns whether this checkpoint submitted the operation.
     #[must_use]
-    pub fn awaits(&self, id: OpId) -> bool {
+    pub(crate) fn awaits(&self, id: OpId) -> bool {
         self.syncing == Some(id)
             || matches!(self.file, Handle::Opening(_, op) if op == id)
             || self.writing.iter().any(|(op, ..)| *op == id)

@@ -17,7 +17,7 @@ use super::{PARTITION, TOPIC, listeners, only, text, topic};
 
 /// Returns whether a DescribeQuorum request is for the metadata partition.
 #[must_use]
-pub fn requests_metadata_quorum(request: &wire_request::DescribeQuorumRequestData) -> bool {
+pub(crate) fn requests_metadata_quorum(request: &wire_request::DescribeQuorumRequestData) -> bool {
     let partition = only(
         &request.topics,
         |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),
@@ -28,7 +28,7 @@ pub fn requests_metadata_quorum(request: &wire_request::DescribeQuorumRequestDat
 
 /// Builds the response to a DescribeQuorum request for any other partition.
 #[must_use]
-pub fn unknown_quorum(
+pub(crate) fn unknown_quorum(
     request: &wire_request::DescribeQuorumRequestData,
 ) -> wire_response::DescribeQuorumResponseData {
     let partition = |partition: &wire_request::PartitionData| {

@@ -89,7 +89,7 @@ macro_rules! election_response {
 
 /// Writes a Vote request.
 #[must_use]
-pub fn vote_request(request: &VoteRequest) -> vote::VoteRequestData {
+pub(crate) fn vote_request(request: &VoteRequest) -> vote::VoteRequestData {
     let partition = vote::PartitionData::default()
         .with_partition_index(PARTITION)
         .with_replica_epoch(request.epoch.0)
@@ -118,7 +118,7 @@ pub fn vote_request(request: &VoteRequest) -> vote::VoteRequestData {
 ///
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
-pub fn read_vote_request(data: &vote::VoteRequestData) -> Result<VoteRequest, WireFault> {
+pub(crate) fn read_vote_request(data: &vote::VoteRequestData) -> Result<VoteRequest, WireFault> {
     let partition = metadata_partition!(data)?;
     let end = partition.last_offset;
     if end < 0 {
@@ -144,7 +144,7 @@ pub fn read_vote_request(data: &vote::VoteRequestData) -> Result<VoteRequest, Wi
 
 /// Writes a Vote response.
 #[must_use]
-pub fn vote_response(
+pub(crate) fn vote_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
 ) -> vote_response::VoteResponseData {
@@ -156,7 +156,9 @@ pub fn vote_response(
 ///
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
-pub fn read_vote_response(data: &vote_response::VoteResponseData) -> Result<PeerReply, WireFault> {
+pub(crate) fn read_vote_response(
+    data: &vote_response::VoteResponseData,
+) -> Result<PeerReply, WireFault> {
     let partition = metadata_partition!(data).ok();
     let head = response_head!(data, partition);
     let granted = partition.is_some_and(|partition| partition.vote_granted);
@@ -165,7 +167,9 @@ pub fn read_vote_response(data: &vote_response::VoteResponseData) -> Result<Peer
 
 /// Writes a BeginQuorumEpoch request.
 #[must_use]
-pub fn begin_request(request: &BeginQuorumEpochRequest) -> begin::BeginQuorumEpochRequestData {
+pub(crate) fn begin_request(
+    request: &BeginQuorumEpochRequest,
+) -> begin::BeginQuorumEpochRequestData {
     let partition = begin::PartitionData::default()
         .with_partition_index(PARTITION)
         .with_voter_directory_id(
@@ -197,7 +201,7 @@ pub fn begin_request(request: &BeginQuorumEpochRequest) -> begin::BeginQuorumEpo
 ///
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
-pub fn read_begin_request(
+pub(crate) fn read_begin_request(
     data: &begin::BeginQuorumEpochRequestData,
 ) -> Result<BeginQuorumEpochRequest, WireFault> {
     let partition = metadata_partition!(data)?;
@@ -217,7 +221,7 @@ fn leader(id: i32, leader_epoch: i32) -> Result<(NodeId, Epoch), WireFault> {
 
 /// Writes a BeginQuorumEpoch response.
 #[must_use]
-pub fn begin_response(
+pub(crate) fn begin_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
 ) -> begin_response::BeginQuorumEpochResponseData {
@@ -228,7 +232,7 @@ pub fn begin_response(
 ///
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
-pub fn read_begin_response(
+pub(crate) fn read_begin_response(
     data: &begin_response::BeginQuorumEpochResponseData,
 ) -> Result<PeerReply, WireFault> {
     let partition = metadata_partition!(data).ok();
@@ -238,7 +242,7 @@ pub fn read_begin_response(
 
 /// Writes an EndQuorumEpoch request.
 #[must_use]
-pub fn end_request(request: &EndQuorumEpochRequest) -> end::EndQuorumEpochRequestData {
+pub(crate) fn end_request(request: &EndQuorumEpochRequest) -> end::EndQuorumEpochRequestData {
     let candidates = request.preferred.iter().map(|key| {
         end::ReplicaInfo::default()
             .with_candidate_id(key.id.0)
@@ -268,7 +272,7 @@ pub fn end_request(request: &EndQuorumEpochRequest) -> end::EndQuorumEpochReques
 ///
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
-pub fn read_end_request(
+pub(crate) fn read_end_request(
     data: &end::EndQuorumEpochRequestData,
 ) -> Result<EndQuorumEpochRequest, WireFault> {
     let partition = metadata_partition!(data)?;
@@ -296,7 +300,7 @@ pub fn read_end_request(
 
 /// Writes an EndQuorumEpoch response.
 #[must_use]
-pub fn end_response(
+pub(crate) fn end_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
 ) -> end_response::EndQuorumEpochResponseData {
@@ -307,7 +311,7 @@ pub fn end_response(
 ///
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
-pub fn read_end_response(
+pub(crate) fn read_end_response(
     data: &end_response::EndQuorumEpochResponseData,
 ) -> Result<PeerReply, WireFault> {
     let partition = metadata_partition!(data).ok();

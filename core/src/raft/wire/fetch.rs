@@ -59,21 +59,11 @@ pub fn fetch_request(request: &FetchLogRequest) -> FetchRequestData {
         .with_topics(vec![topic])
 }
 
-/// Returns whether a Fetch request is about the metadata log: the controller's listener serves no other.
-#[must_use]
-pub fn is_metadata_fetch(request: &FetchRequest) -> bool {
-    let metadata = Uuid::METADATA_TOPIC.into();
-    request
-        .topics
-        .iter()
-        .any(|topic| topic.topic_id == metadata || topic.topic.as_str() == TOPIC)
-}
-
 /// Reads a fetch.
 ///
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
-pub fn read_fetch_request(request: &FetchRequest) -> Result<FetchLogRequest, WireFault> {
+pub(crate) fn read_fetch_request(request: &FetchRequest) -> Result<FetchLogRequest, WireFault> {
     let metadata = Uuid::METADATA_TOPIC.into();
     let partition = only(
         &request.topics[..],
@@ -188,7 +178,7 @@ pub fn fetch_response(
 ///
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
-pub fn read_fetch_response(data: &FetchResponseData) -> Result<PeerReply, WireFault> {
+pub(crate) fn read_fetch_response(data: &FetchResponseData) -> Result<PeerReply, WireFault> {
     let metadata = Uuid::METADATA_TOPIC.into();
     let partition = only(
         &data.responses,
@@ -243,23 +233,7 @@ fn body(partition: &wire::fetch_response::PartitionData) -> Result<FetchLogReply
 mod tests {
     use super::*;
 
-    use crate::protocol::{DecodeLimits, Listener, RequestBody, decode_request, encode_request};
-
     const OTHER: Uuid = Uuid([5; 16]);
-
-    #[test]
-    fn fetch_of_another_topic_is_not_for_raft() {
-        for (id, is_metadata) in [(Uuid::METADATA_TOPIC, true), (OTHER, false)] {
-            let topic = wire::fetch_request::FetchTopic::default().with_topic_id(id.into());
-            let request = FetchRequestData::default().with_topics(vec![topic]);
-            let frame = encode_request(17, 1, "test", &request).unwrap().slice(4..);
-            let decoded = decode_request(&frame, &DecodeLimits::new(Listener::Controller));
-            let RequestBody::Fetch(request) = decoded.unwrap().body else {
-                panic!("it is a Fetch");
-            };
-            assert_eq!(is_metadata_fetch(&request), is_metadata);
-        }
-    }
 
     #[test]
     fn response_counts_only_for_the_metadata_topic_and_names_a_snapshot_only_with_its_epoch() {

@@ -15,15 +15,17 @@ use crate::{
 };
 
 pub use self::{
-    describe::{describe_quorum_response, requests_metadata_quorum, unknown_quorum},
+    describe::describe_quorum_response,
+    fetch::{fetch_request, fetch_response},
+};
+pub(crate) use self::{
+    describe::{requests_metadata_quorum, unknown_quorum},
     elections::{
         begin_request, begin_response, end_request, end_response, read_begin_request,
         read_begin_response, read_end_request, read_end_response, read_vote_request,
         read_vote_response, vote_request, vote_response,
     },
-    fetch::{
-        fetch_request, fetch_response, is_metadata_fetch, read_fetch_request, read_fetch_response,
-    },
+    fetch::{read_fetch_request, read_fetch_response},
     serving::PeerCall,
     snapshots::{
         fetch_snapshot_request, fetch_snapshot_response, read_fetch_snapshot_request,
@@ -37,19 +39,19 @@ use super::{
 };
 
 /// The version of Vote that is sent.
-pub const VOTE: i16 = 2;
+pub(crate) const VOTE: i16 = 2;
 /// The version of BeginQuorumEpoch that is sent.
-pub const BEGIN_QUORUM_EPOCH: i16 = 1;
+pub(crate) const BEGIN_QUORUM_EPOCH: i16 = 1;
 /// The version of EndQuorumEpoch that is sent.
-pub const END_QUORUM_EPOCH: i16 = 1;
+pub(crate) const END_QUORUM_EPOCH: i16 = 1;
 /// The version of Fetch that is sent.
 pub const FETCH: i16 = 18;
 /// The version of FetchSnapshot that is sent.
-pub const FETCH_SNAPSHOT: i16 = 1;
+pub(crate) const FETCH_SNAPSHOT: i16 = 1;
 
 /// Why a quorum message is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WireFault {
+pub(crate) enum WireFault {
     /// The message does not name exactly the metadata partition. Kafka responds with INVALID_REQUEST.
     #[error("expected only partition 0 of __cluster_metadata")]
     Partition,

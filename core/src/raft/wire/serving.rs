@@ -22,7 +22,7 @@ use super::{
 
 /// The parts of a peer's request that are needed to encode the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PeerCall {
+pub(crate) struct PeerCall {
     api: ApiKey,
     version: i16,
     correlation_id: i32,
@@ -34,7 +34,7 @@ impl PeerCall {
     ///
     /// A Fetch there is always for the metadata log. Respond to an invalid request with [`Self::reject`].
     #[must_use]
-    pub fn read(
+    pub(crate) fn read(
         version: i16,
         correlation_id: i32,
         body: &RequestBody,
@@ -71,7 +71,7 @@ impl PeerCall {
     /// # Errors
     ///
     /// Returns an [`EncodeError`] when the response does not fit a frame.
-    pub fn encode_reply(
+    pub(crate) fn encode_reply(
         self,
         reply: &PeerReply,
         leader_at: Option<&Endpoint>,
@@ -119,7 +119,7 @@ impl PeerCall {
     /// # Errors
     ///
     /// Returns an [`EncodeError`] for a version that is not served.
-    pub fn reject(self, _fault: WireFault) -> Result<Frame, EncodeError> {
+    pub(crate) fn reject(self, _fault: WireFault) -> Result<Frame, EncodeError> {
         self.encode_reply(&self.rejection(ErrorCode::InvalidRequest), None)
     }
 

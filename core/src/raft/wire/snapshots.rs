@@ -22,7 +22,9 @@ use super::{
 
 /// Writes a FetchSnapshot request.
 #[must_use]
-pub fn fetch_snapshot_request(from: &FetchSnapshotRequest) -> request::FetchSnapshotRequestData {
+pub(crate) fn fetch_snapshot_request(
+    from: &FetchSnapshotRequest,
+) -> request::FetchSnapshotRequestData {
     let id = request::SnapshotId::default()
         .with_end_offset(from.snapshot.end_offset)
         .with_epoch(from.snapshot.epoch.0);
@@ -46,7 +48,7 @@ pub fn fetch_snapshot_request(from: &FetchSnapshotRequest) -> request::FetchSnap
 ///
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
-pub fn read_fetch_snapshot_request(
+pub(crate) fn read_fetch_snapshot_request(
     data: &request::FetchSnapshotRequestData,
 ) -> Result<FetchSnapshotRequest, WireFault> {
     let partition = only(
@@ -73,7 +75,7 @@ pub fn read_fetch_snapshot_request(
 
 /// Builds a FetchSnapshot response. The chunk must hold bytes, not file ranges.
 #[must_use]
-pub fn fetch_snapshot_response(
+pub(crate) fn fetch_snapshot_response(
     reply: &PeerReply,
     leader_at: Option<(NodeId, &Endpoint)>,
 ) -> wire_response::FetchSnapshotResponseData {
@@ -139,7 +141,7 @@ fn joined(parts: &[Part]) -> Bytes {
 ///
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
-pub fn read_fetch_snapshot_response(
+pub(crate) fn read_fetch_snapshot_response(
     data: &wire_response::FetchSnapshotResponseData,
 ) -> Result<PeerReply, WireFault> {
     let partition = only(

@@ -228,7 +228,6 @@ fn fetch_comes_back_as_it_was() {
     for end in [0, 42] {
         let request = fetch(end);
         let decoded = fetched(&request, FETCH);
-        assert!(is_metadata_fetch(&decoded));
         assert_eq!(read_fetch_request(&decoded), Ok(request));
     }
     let mut unknown = fetch(42);

@@ -4,26 +4,26 @@ use crate::ids::{ConnectionId, Offset};
 
 /// The session fields of a Fetch request. `K` identifies a partition, and `W` holds its fetch parameters.
 #[derive(Clone, Debug)]
-pub struct SessionRequest<K, W> {
+pub(crate) struct SessionRequest<K, W> {
     /// The request's connection.
-    pub reader: ConnectionId,
+    pub(crate) reader: ConnectionId,
     /// The session, or 0.
-    pub session_id: i32,
+    pub(crate) session_id: i32,
     /// The session epoch: 0 opens a session, -1 uses none.
-    pub session_epoch: i32,
+    pub(crate) session_epoch: i32,
     /// Whether the sender is a follower. Follower sessions are evicted last.
-    pub is_follower: bool,
+    pub(crate) is_follower: bool,
     /// Whether topics are identified by id (from version 13). This is fixed for a session.
-    pub by_topic_id: bool,
+    pub(crate) by_topic_id: bool,
     /// The partitions to add or update, in request order.
-    pub wanted: Vec<(K, W)>,
+    pub(crate) wanted: Vec<(K, W)>,
     /// The partitions to remove from the session.
-    pub forgotten: Vec<K>,
+    pub(crate) forgotten: Vec<K>,
 }
 
 /// Why an incremental fetch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SessionError {
+pub(crate) enum SessionError {
     /// FETCH_SESSION_ID_NOT_FOUND.
     #[error("there is no such fetch session")]
     NotFound,
@@ -37,7 +37,7 @@ pub enum SessionError {
 
 /// How a request is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FetchContext<K, W> {
+pub(crate) enum FetchContext<K, W> {
     /// Reads all requested partitions, without a session.
     Sessionless(Vec<(K, W)>),
     /// Reads all requested partitions, and creates a session if the cache has room.
@@ -60,24 +60,24 @@ pub enum FetchContext<K, W> {
 
 /// The parts of a partition's read result that its session needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReadPartition {
+pub(crate) struct ReadPartition {
     /// The high watermark in the response, -1 with an error.
-    pub high_watermark: Offset,
+    pub(crate) high_watermark: Offset,
     /// The log start offset in the response, -1 with an error.
-    pub log_start: Offset,
+    pub(crate) log_start: Offset,
     /// Whether there are records.
-    pub has_records: bool,
+    pub(crate) has_records: bool,
     /// Whether records did not fit in the response, or the partition has changed since the read.
-    pub has_more: bool,
+    pub(crate) has_more: bool,
     /// Whether the response must include the partition: it has an error, a diverging epoch or a preferred replica.
-    pub is_telling: bool,
+    pub(crate) is_telling: bool,
 }
 
 /// The session's part of a Fetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SessionResponse {
+pub(crate) struct SessionResponse {
     /// The session id for the response, or 0.
-    pub session_id: i32,
+    pub(crate) session_id: i32,
     /// For each partition read, whether the response includes it.
-    pub included: Vec<bool>,
+    pub(crate) included: Vec<bool>,
 }

@@ -22,7 +22,9 @@ use crate::{
 
 mod exchange;
 
-pub use exchange::{FetchContext, ReadPartition, SessionError, SessionRequest, SessionResponse};
+pub(crate) use exchange::{
+    FetchContext, ReadPartition, SessionError, SessionRequest, SessionResponse,
+};
 
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
@@ -64,7 +66,7 @@ type EvictionKey = (bool, usize, i32);
 
 /// The broker's fetch sessions, indexed by partition and by eviction order.
 #[derive(Debug)]
-pub struct FetchSessions<K, W> {
+pub(crate) struct FetchSessions<K, W> {
     sessions: BTreeMap<i32, Session<K, W>>,
     last_used: BTreeSet<(Instant, i32)>,
     /// Sessions that a new follower session may evict.
@@ -90,7 +92,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> Default for FetchSessions<K, W> {
 impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
     /// Creates a cache for at most `slots_max` sessions.
     #[must_use]
-    pub const fn new(slots_max: usize) -> Self {
+    pub(crate) const fn new(slots_max: usize) -> Self {
         Self {
             sessions: BTreeMap::new(),
             last_used: BTreeSet::new(),
@@ -107,7 +109,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
 
     /// Limits the total number of partitions in all sessions.
     #[must_use]
-    pub fn with_partitions_max(mut self, partitions_max: usize) -> Self {
+    pub(crate) fn with_partitions_max(mut self, partitions_max: usize) -> Self {
         self.partitions_max = partitions_max;
         self
     }
@@ -119,13 +121,15 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
 
     /// Returns how many sessions there are.
     #[must_use]
-    pub fn len(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
         self.sessions.len()
     }
 
     /// Returns whether there are none.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
@@ -133,7 +137,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
     ///
     /// # Errors
     /// The session cannot continue, and the client must send a full fetch.
-    pub fn begin(
+    pub(crate) fn begin(
         &mut self,
         now: Instant,
         request: SessionRequest<K, W>,
@@ -196,7 +200,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
 
     /// Returns the partitions to read, in order. A delayed fetch calls this on every wake-up.
     #[must_use]
-    pub fn due(&self, context: &FetchContext<K, W>) -> Vec<(K, W)> {
+    pub(crate) fn due(&self, context: &FetchContext<K, W>) -> Vec<(K, W)> {
         match context {
             FetchContext::Sessionless(wanted) | FetchContext::Full { wanted, .. } => wanted.clone(),
             FetchContext::Incremental { session_id } => {
@@ -219,7 +223,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
 
     /// Records a change of a partition's records, high watermark, log start or leader epoch. The caller must recheck the delayed
     /// fetches of its [`FetchSessions::watchers`].
-    pub fn changed(&mut self, key: &K) {
+    pub(crate) fn changed(&mut self, key: &K) {
         for id in self.watchers.get(key).into_iter().flatten() {
             if let Some(session) = self.sessions.get_mut(id) {
                 session.set_due(key);
@@ -228,7 +232,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
     }
 
     /// Records that a partition has new uncommitted records, which only followers may read.
-    pub fn grew(&mut self, key: &K) {
+    pub(crate) fn grew(&mut self, key: &K) {
         for id in self.watchers.get(key).into_iter().flatten() {
             if let Some(session) = self.sessions.get_mut(id)
                 && session.is_follower
@@ -243,13 +247,13 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
     }
 
     /// Returns the sessions that read a partition.
-    pub fn watchers(&self, key: &K) -> impl Iterator<Item = i32> {
+    pub(crate) fn watchers(&self, key: &K) -> impl Iterator<Item = i32> {
         self.watchers.get(key).into_iter().flatten().copied()
     }
 
     /// Updates the session and returns which partitions the response includes. `read` is a subset of the due partitions; `draw`
     /// supplies random numbers.
-    pub fn finish(
+    pub(crate) fn finish(
         &mut self,
         now: Instant,
         context: FetchContext<K, W>,
@@ -369,7 +373,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
 
     /// Suspends the sessions of a closed connection, so that partition changes cost them nothing. As in Kafka, they may continue
     /// on another connection, but most clients open a new session.
-    pub fn on_closed(&mut self, reader: ConnectionId) {
+    pub(crate) fn on_closed(&mut self, reader: ConnectionId) {
         let used = self.readers.range((reader, i32::MIN)..=(reader, i32::MAX));
         let used: Vec<i32> = used.map(|(_, id)| *id).collect();
         for id in used {

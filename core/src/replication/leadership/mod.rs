@@ -160,7 +160,7 @@ impl Leadership {
 
     /// Returns the fetch offset of each follower that has fetched in this epoch.
     #[must_use]
-    pub fn counted_ends(&self) -> Vec<(NodeId, Offset)> {
+    pub(crate) fn counted_ends(&self) -> Vec<(NodeId, Offset)> {
         self.followers()
             .filter_map(|(node, follower)| Some((node, follower.end()?)))
             .collect()
@@ -173,7 +173,7 @@ impl Leadership {
 
     /// Returns `min_insync_replicas`, capped at the replication factor.
     #[must_use]
-    pub fn effective_min_isr(&self, min_insync_replicas: usize) -> usize {
+    pub(crate) fn effective_min_isr(&self, min_insync_replicas: usize) -> usize {
         min_insync_replicas.min(self.replication_factor)
     }
 
@@ -194,7 +194,7 @@ impl Leadership {
     }
 
     /// Records that the leader has stored all records below `up_to` as its flush policy requires.
-    pub fn count_local(&mut self, up_to: Offset) {
+    pub(crate) fn count_local(&mut self, up_to: Offset) {
         self.stored_end = self.stored_end.max(Some(up_to));
     }
 

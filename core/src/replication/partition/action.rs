@@ -7,7 +7,7 @@ use crate::{
 
 /// Work that a partition cannot do itself. A checkpoint action supersedes an unfinished one of the same kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PartitionAction {
+pub(crate) enum PartitionAction {
     /// Open the log, although no request needs it.
     Open,
     /// Start fetching. [`Partition::readiness`](super::Partition::readiness) returns the next request.

@@ -41,7 +41,7 @@ impl Partition {
 
     /// Returns the request that this follower is ready to send.
     #[must_use]
-    pub fn readiness(&self, now: Instant, planted: PlantedSet) -> Readiness {
+    pub(crate) fn readiness(&self, now: Instant, planted: PlantedSet) -> Readiness {
         let Role::Following(following) = &self.role else {
             return Readiness::Later;
         };
@@ -61,7 +61,7 @@ impl Partition {
 
     /// Handles the response to a fetch from `sent`. If the position has changed since, the response is a duplicate or from an
     /// earlier epoch or incarnation, and is dropped.
-    pub fn on_fetched(
+    pub(crate) fn on_fetched(
         &mut self,
         log: &mut LogContext<'_>,
         sent: &FetchPosition,
@@ -108,7 +108,7 @@ impl Partition {
     }
 
     /// Handles the leader's ListOffsets response.
-    pub fn on_leader_offset(
+    pub(crate) fn on_leader_offset(
         &mut self,
         log: &mut LogContext<'_>,
         query: LeaderOffsetQuery,
@@ -282,7 +282,7 @@ impl Partition {
     }
 
     /// Resumes the replica once its log start offset is durably checkpointed.
-    pub fn start_is_durable(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+    pub(crate) fn start_is_durable(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         self.checkpoints.on_start_written();
         self.lower_watermark(effects);
         self.take_role(log, effects);

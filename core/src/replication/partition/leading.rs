@@ -57,7 +57,7 @@ impl Partition {
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER for a stale broker epoch: the follower has restarted and may have lost records.
-    pub fn note_fetch(
+    pub(crate) fn note_fetch(
         &mut self,
         log: &mut LogContext<'_>,
         fetch: &FollowerFetch,
@@ -126,7 +126,7 @@ impl Partition {
     }
 
     /// Handles the controller's response to a proposal. Only the proposal in flight affects the ISR.
-    pub fn on_isr_response(
+    pub(crate) fn on_isr_response(
         &mut self,
         log: &mut LogContext<'_>,
         settled: SettledProposal,
@@ -198,7 +198,7 @@ impl Partition {
 
     /// Returns whether this broker may serve a follower.
     #[must_use]
-    pub fn leads_for(&self, node: NodeId) -> bool {
+    pub(crate) fn leads_for(&self, node: NodeId) -> bool {
         self.leadership()
             .is_some_and(|leadership| leadership.follower(node).is_some())
     }

@@ -22,7 +22,7 @@ mod truncation_guard;
 mod view;
 mod watermark;
 
-pub use action::PartitionAction;
+pub(crate) use action::PartitionAction;
 pub(crate) use appending::SequencedBatch;
 pub use appending::{Acknowledged, AppendFailure, AppendRejection};
 pub(super) use leading::with_leadership;
@@ -190,7 +190,7 @@ impl Partition {
     }
 
     /// Checks retention. The new log start arrives as an effect, now or after timestamps have been read.
-    pub fn apply_retention(
+    pub(crate) fn apply_retention(
         &mut self,
         log: &mut LogContext<'_>,
         now: Timestamp,
@@ -215,7 +215,7 @@ impl Partition {
     }
 
     /// Adds the files that need an fsync to make all written records durable.
-    pub fn flush_set(&mut self, set: &mut FlushSet) -> Option<PendingFlush> {
+    pub(crate) fn flush_set(&mut self, set: &mut FlushSet) -> Option<PendingFlush> {
         let flush = self.log.flush_set(set);
         let end = flush.map(|_| self.log.written_end());
         self.flush.on_submitted(end);
@@ -237,7 +237,7 @@ impl Partition {
 
     /// Replaces the settings. A switch to `durable` applies to this replica at once, and to the whole ISR from the next leader
     /// epoch.
-    pub fn set_settings(&mut self, settings: Arc<TopicSettings>, effects: &mut Effects) {
+    pub(crate) fn set_settings(&mut self, settings: Arc<TopicSettings>, effects: &mut Effects) {
         self.log.set_config(Arc::clone(&settings.log));
         let durable = settings.flush_policy == FlushPolicy::Durable
             && self.settings.flush_policy != settings.flush_policy;
@@ -348,7 +348,7 @@ impl Partition {
     }
 
     /// Writes buffered index entries, so that the checkpointed flushed offset can advance.
-    pub fn write_indexes(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+    pub(crate) fn write_indexes(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         if self.state == PartitionState::Open {
             self.log.write_indexes(log);
             self.log.shrink_if_idle();

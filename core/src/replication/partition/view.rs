@@ -159,13 +159,13 @@ impl Partition {
 
     /// Returns the recovery point to checkpoint, capped at a pending truncation.
     #[must_use]
-    pub fn recovery_point(&self) -> Offset {
+    pub(crate) fn recovery_point(&self) -> Offset {
         self.cap_at_truncation(self.checkpoints.flushed_entry(self.log.recovery_point()))
     }
 
     /// Returns the flushed offset to checkpoint, capped at a pending truncation.
     #[must_use]
-    pub fn flushed_checkpoint(&self) -> Offset {
+    pub(crate) fn flushed_checkpoint(&self) -> Offset {
         self.cap_at_truncation(
             self.checkpoints
                 .flushed_entry(self.log.flushed_checkpoint()),
@@ -175,7 +175,7 @@ impl Partition {
     /// Returns the high watermark to checkpoint. After a full truncation it stays at the old value until the new log start is
     /// durable: a crash could restore the old records, and the new value would commit them.
     #[must_use]
-    pub fn high_watermark_checkpoint(&self) -> Offset {
+    pub(crate) fn high_watermark_checkpoint(&self) -> Offset {
         // An unopened log keeps its entry.
         if matches!(self.state, PartitionState::Closed | PartitionState::Opening) {
             return self.checkpoints.high_watermark();
@@ -185,7 +185,7 @@ impl Partition {
 
     /// Returns the log start offset to checkpoint.
     #[must_use]
-    pub fn log_start_checkpoint(&self) -> Offset {
+    pub(crate) fn log_start_checkpoint(&self) -> Offset {
         let pending = self.log.pending_start().unwrap_or(0);
         self.checkpoints
             .log_start_entry(self.log.start().max(pending))

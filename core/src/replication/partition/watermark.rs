@@ -5,7 +5,7 @@ use crate::{event::Event, ids::Offset, log::LogContext, replication::Effects};
 
 impl Partition {
     /// Sets the checkpointed high watermark, which takes effect when the log opens.
-    pub fn seed_high_watermark(&mut self, offset: Offset) {
+    pub(crate) fn seed_high_watermark(&mut self, offset: Offset) {
         self.checkpoints.raise_high_watermark(offset);
     }
 
@@ -42,7 +42,11 @@ impl Partition {
     }
 
     /// Resumes the replica once [`Partition::high_watermark_checkpoint`] is durably checkpointed.
-    pub fn high_watermark_is_durable(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+    pub(crate) fn high_watermark_is_durable(
+        &mut self,
+        log: &mut LogContext<'_>,
+        effects: &mut Effects,
+    ) {
         if self
             .checkpoints
             .on_high_watermark_written(self.high_watermark)

@@ -196,7 +196,7 @@ impl Partitions {
     }
 
     /// Records a follower's validated fetch; `None` if the partition is gone.
-    pub fn note_fetch(
+    pub(crate) fn note_fetch(
         &mut self,
         context: &mut Context<'_>,
         slot: SlotId,
@@ -211,7 +211,7 @@ impl Partitions {
     }
 
     /// Updates a broker's registration; `None` removes it.
-    pub fn set_broker(
+    pub(crate) fn set_broker(
         &mut self,
         context: &mut Context<'_>,
         node: NodeId,
@@ -248,7 +248,7 @@ impl Partitions {
     }
 
     /// Takes the oldest action that a partition has requested.
-    pub fn poll_duty(&mut self) -> Option<(SlotId, PartitionAction)> {
+    pub(crate) fn poll_duty(&mut self) -> Option<(SlotId, PartitionAction)> {
         self.actions.pop_front()
     }
 
@@ -363,7 +363,7 @@ impl Partitions {
     }
 
     /// Takes the oldest outcome.
-    pub fn poll_outcome(&mut self) -> Option<Outcome> {
+    pub(crate) fn poll_outcome(&mut self) -> Option<Outcome> {
         self.outcomes.pop_front()
     }
 
@@ -412,7 +412,7 @@ impl Partitions {
 
     /// Returns whether no group commit is due or under way.
     #[must_use]
-    pub fn is_flushed(&self) -> bool {
+    pub(crate) fn is_flushed(&self) -> bool {
         self.group_commit.is_idle()
     }
 

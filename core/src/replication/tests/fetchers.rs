@@ -2,6 +2,7 @@
 
 use crate::{
     ids::{Epoch, NodeId, Offset, Uuid},
+    planted::PlantedSet,
     protocol::ErrorCode,
     replication::{
         AlterPartitionCall, FetchPosition, FetchedPartition, Fetcher, FetcherRequest, Fetchers,
@@ -283,7 +284,9 @@ fn altered(error: ErrorCode) -> PartitionAltered {
 }
 
 fn alter_request(proposals: &mut IsrProposals, ms: u64) -> AlterPartitionCall {
-    proposals.poll(at(ms), NodeId(1), 77).unwrap()
+    proposals
+        .poll(at(ms), NodeId(1), 77, PlantedSet::NONE)
+        .unwrap()
 }
 
 #[test]
@@ -295,9 +298,12 @@ fn lost_request_is_sent_again_and_a_settled_one_is_not() {
         request.alterations[0].proposal.isr[0].broker_epoch, 77,
         "the leader's own epoch is filled in"
     );
-    assert_eq!(proposals.poll(at(0), NodeId(1), 77), None);
+    assert_eq!(proposals.poll(at(0), NodeId(1), 77, PlantedSet::NONE), None);
     proposals.on_failed(at(10), request.number);
-    assert_eq!(proposals.poll(at(10), NodeId(1), 77), None);
+    assert_eq!(
+        proposals.poll(at(10), NodeId(1), 77, PlantedSet::NONE),
+        None
+    );
     let again = alter_request(&mut proposals, 60);
     let late = proposals.on_response(at(61), request.number, Ok(&[altered(ErrorCode::None)]));
     assert!(late.is_empty(), "nobody waits for it any more");
@@ -306,7 +312,10 @@ fn lost_request_is_sent_again_and_a_settled_one_is_not() {
         settled[0].response,
         IsrResponse::Accepted { partition_epoch: 6 }
     );
-    assert_eq!(proposals.poll(at(1_000), NodeId(1), 77), None);
+    assert_eq!(
+        proposals.poll(at(1_000), NodeId(1), 77, PlantedSet::NONE),
+        None
+    );
 }
 
 #[test]

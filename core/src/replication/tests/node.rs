@@ -242,7 +242,10 @@ impl Broker {
                     FetcherRequest::Offset(request) => panic!("unexpected {request:?}"),
                 });
             }
-            if let Some(request) = self.proposals.poll(instant, self.id, self.epoch) {
+            if let Some(request) =
+                self.proposals
+                    .poll(instant, self.id, self.epoch, PlantedSet::NONE)
+            {
                 is_busy = true;
                 self.out.push(Out::Alter(request));
             }

@@ -169,17 +169,17 @@ impl RejectReason {
 }
 
 /// Kafka's code for a corrupt batch; clients retry it.
-pub const CORRUPT_MESSAGE: i16 = 2;
+pub(crate) const CORRUPT_MESSAGE: i16 = 2;
 /// Kafka's code for a batch above `max.message.bytes`.
-pub const MESSAGE_TOO_LARGE: i16 = 10;
+pub(crate) const MESSAGE_TOO_LARGE: i16 = 10;
 /// Kafka's code for a batch above `segment.bytes`.
-pub const RECORD_LIST_TOO_LARGE: i16 = 18;
+pub(crate) const RECORD_LIST_TOO_LARGE: i16 = 18;
 /// Kafka's code for timestamps out of range.
-pub const INVALID_TIMESTAMP: i16 = 32;
+pub(crate) const INVALID_TIMESTAMP: i16 = 32;
 /// Kafka's code for a codec the request may not use.
-pub const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
+pub(crate) const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
 /// Kafka's code for a batch that fails validation; clients do not retry it.
-pub const INVALID_RECORD: i16 = 87;
+pub(crate) const INVALID_RECORD: i16 = 87;
 
 impl BatchError {
     /// Returns the error code for the Produce response.

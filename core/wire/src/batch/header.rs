@@ -158,7 +158,7 @@ impl Attributes {
     }
 
     /// Returns the number of the codec, known or not.
-    pub fn codec_id(self) -> u8 {
+    pub(crate) fn codec_id(self) -> u8 {
         let [_, low] = (self.0 & Self::CODEC).to_be_bytes();
         low
     }
@@ -304,7 +304,7 @@ impl<'a> BatchHeader<'a> {
     }
 
     /// Returns the length field: the bytes that follow it.
-    pub fn batch_length(&self) -> i32 {
+    pub(crate) fn batch_length(&self) -> i32 {
         i32_at(self.0, LENGTH_AT)
     }
 

@@ -65,9 +65,10 @@ mod tests;
 
 pub use builder::{BatchBuilder, BuildError, NewRecord, ProducerState};
 pub use codec::{CodecError, Compression, compress, decompress};
-pub use error::{
-    BatchError, CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE,
-    RECORD_LIST_TOO_LARGE, REJECTED_RECORDS_MAX, RejectReason, RejectedRecord,
+pub use error::{BatchError, REJECTED_RECORDS_MAX, RejectReason, RejectedRecord};
+#[cfg(test)]
+pub(crate) use error::{
+    CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE,
     UNSUPPORTED_COMPRESSION_TYPE,
 };
 pub use header::{

@@ -44,9 +44,11 @@ pub use consumer::{
 };
 pub use group::{GroupConfig, GroupConsumer, GroupEvent};
 pub use offsets::{ListedOffset, OffsetSpec};
+#[cfg(test)]
+pub(crate) use producer::partition_for_key;
 pub use producer::{
     Acks, DeliveryReport, Failure, Header, Idempotence, IdempotenceError, Outcome, ProduceRecord,
-    Producer, ProducerConfig, SendError, Sent, murmur2, partition_for_key,
+    Producer, ProducerConfig, SendError, Sent,
 };
 pub use request::RequestError;
 pub use transactional::{

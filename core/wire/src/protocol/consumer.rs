@@ -23,7 +23,7 @@ use super::{
 pub const PROTOCOL_TYPE: &str = "consumer";
 
 /// The newest known version of both messages.
-pub const VERSION_MAX: i16 = 3;
+pub(crate) const VERSION_MAX: i16 = 3;
 
 const PARTITIONS: &[Field] = &[
     field("Topic", Kind::String),

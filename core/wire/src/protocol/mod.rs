@@ -57,6 +57,7 @@ mod uuid;
 
 pub use kacrab_protocol::{KafkaString, KafkaUuid};
 
+pub(crate) use self::response::unsupported_api_versions_response;
 pub use self::{
     api::{Advertised, ApiKey, ApiSpec, Listener, VersionRange, advertised, api_versions},
     call::{encode_call, split_response},
@@ -74,13 +75,13 @@ pub use self::{
     },
     frame::{FRAME_PREFIX_BYTES, FrameError, FrameLimits, FrameStage, frame_len},
     header::{ClientId, RequestHeader},
-    predicates::{names_client_software, requests_all_topics},
+    predicates::names_client_software,
     produce_request::{ProducePartition, ProduceRequest, ProduceTopic},
     produce_response::{
         ProducePartitionResponse, ProduceResponse, ProduceTopicResponse, RecordError,
     },
     request::{DecodeLimits, Request, RequestBody, decode_request},
-    response::{ResponseBody, encode_response, unsupported_api_versions_response},
+    response::{ResponseBody, encode_response},
     small_array::SmallArray,
 };
 

@@ -1,15 +1,6 @@
-//! Version-dependent predicates on Metadata and ApiVersions requests.
+//! The check of the client software that an ApiVersions request names.
 
-use super::messages::{ApiVersionsRequestData, MetadataRequestData};
-
-/// Returns whether a Metadata request is for all topics: a null list, or an empty one in version 0, which has no null.
-#[must_use]
-pub fn requests_all_topics(version: i16, request: &MetadataRequestData) -> bool {
-    match &request.topics {
-        None => true,
-        Some(topics) => version == 0 && topics.is_empty(),
-    }
-}
+use super::messages::ApiVersionsRequestData;
 
 /// Returns whether an ApiVersions request has valid client software fields. Kafka returns INVALID_REQUEST otherwise (KIP-511).
 #[must_use]
@@ -36,14 +27,6 @@ fn is_software_name(name: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn empty_means_all_topics_in_version_0_alone() {
-        let none = MetadataRequestData::default().with_topics(Some(Vec::new()));
-        assert!(requests_all_topics(0, &none));
-        assert!(!requests_all_topics(1, &none));
-        assert!(requests_all_topics(1, &none.with_topics(None)));
-    }
 
     #[test]
     fn client_software_is_named_by_kafkas_rule() {

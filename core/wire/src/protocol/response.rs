@@ -163,7 +163,7 @@ impl ResponseFraming {
 /// Encodes the version 0 response to an unsupported ApiVersions version: UNSUPPORTED_VERSION and the served versions of
 /// ApiVersions itself (KIP-511).
 #[must_use]
-pub fn unsupported_api_versions_response(correlation_id: i32) -> Bytes {
+pub(crate) fn unsupported_api_versions_response(correlation_id: i32) -> Bytes {
     let api = ApiKey::ApiVersions;
     let versions = api.spec().advertised;
     let mut buffer = BytesMut::with_capacity(20);

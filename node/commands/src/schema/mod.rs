@@ -15,7 +15,8 @@ use seedlog_server::{
 };
 use serde_json::Value;
 
-pub use self::records::{Decoder, Encoder};
+pub(crate) use self::records::Decoder;
+pub use self::records::Encoder;
 use super::{
     bootstrap::{Bootstrap, CommandError},
     json,

@@ -67,7 +67,7 @@ impl Encoder {
 }
 
 #[derive(Debug)]
-pub struct Decoder {
+pub(crate) struct Decoder {
     client: RegistryClient,
     /// `None` for an id that the registry does not know.
     schemas: RefCell<BTreeMap<SchemaId, Option<Schema>>>,

@@ -15,7 +15,8 @@ pub(super) struct Lexer<'a> {
 impl<'a> Lexer<'a> {
     /// Splits the text, drops comments and checks the nesting limit.
     pub(super) fn new(text: &'a str) -> Result<Self, Error> {
-        let mut rest = text;
+        // Protobuf's grammar allows a byte order mark, and clients send a file's text with it.
+        let mut rest = text.trim_start_matches('\u{feff}');
         let mut tokens = Vec::new();
         let mut open = Vec::new();
         let mut line = 1;

@@ -63,6 +63,15 @@ const LEGACY: &str = r#"syntax = "proto2"; package old; import "google/protobuf/
       optional E e = 3 [default = B]; enum E { B = 2; A = 1; reserved 5 to max; reserved "C"; } }"#;
 
 #[test]
+fn byte_order_mark_is_no_part_of_the_schema() {
+    let text = "syntax = \"proto3\"; message A { int32 a = 1; }";
+    assert_eq!(
+        parse(&format!("\u{feff}{text}")).serialized(),
+        parse(text).serialized()
+    );
+}
+
+#[test]
 fn the_canonical_form_has_confluents_layout() {
     let expected = r#"syntax = "proto3";
 package shop;

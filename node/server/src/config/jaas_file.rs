@@ -8,9 +8,12 @@ use seedlog_core::{
     config::{OverrideMap, broker_keys},
     security::{SecurityProtocol, jaas_options, listener_setting},
 };
-use seedlog_net::settings_file::{CURLY_QUOTES, is_curly_quote, is_invisible};
+use seedlog_net::{
+    settings_file::{CURLY_QUOTES, is_curly_quote, is_invisible},
+    text_file::{is_garbled, read_lossy},
+};
 
-use super::{formatting::unquoted, items, read_text};
+use super::{formatting::unquoted, items};
 
 pub(super) const VARIABLE: &str = "KAFKA_OPTS";
 const PATH_PROPERTY: &str = "java.security.auth.login.config";
@@ -88,7 +91,7 @@ fn with_file(then: impl FnOnce(JaasFile) -> Result<(), String>) -> Result<(), St
     };
     // A second `=` tells Java to read no other file.
     let path = path.trim_start_matches('=').trim_start_matches("file:");
-    let text = read_text(Path::new(path)).map_err(|error| error.to_string());
+    let text = read_lossy(Path::new(path)).map_err(|error| error.to_string());
     text.and_then(|text| sections(&text))
         .and_then(|sections| {
             then(JaasFile {
@@ -242,6 +245,9 @@ fn sections(text: &str) -> Result<BTreeMap<String, Vec<String>>, String> {
                 open = Some((unquoted(pending.trim()).to_owned(), Vec::new()));
                 pending.clear();
             }
+            (';', _) if is_garbled(&pending) => {
+                return fail(&chars, "the entry is not UTF-8; save the file as UTF-8");
+            }
             (';', None) if is_blank => {}
             (';', Some((_, entries))) => entries.push(std::mem::take(&mut pending) + ";"),
             ('}', Some(_)) if is_blank => {
@@ -298,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_file_is_read_as_java_reads_it() {
-        let text = "// it's a comment\r\nClient { org.example.Digest required a=\"};\"; };\r\n/* KafkaServer { } */\r\n\
+        let text = "// it's a c\u{fffd}mment\r\nClient { org.example.Digest required a=\"};\"; };\r\n/* KafkaServer { } */\r\n\
                     KafkaServer{PLAIN required username=\"n\" password=\"p\"\r\n  // user_gone=\"x\"\r\n  user_a=\"a//b;\\\"\\\\\" \
                     user_b=pw// not part\r  user_c='${home}!';\n PLAIN optional user_a=\"later\";\n SCRAM required; };";
         let login = ["password=p", "username=n"];
@@ -326,6 +332,10 @@ mod tests {
             ("/user_a=\"x\" user_b=\"hunter2\"; };", "a comment starts"),
             ("user_a \"hunter2\"; };", "section KafkaServer: expected"),
             ("user_a=\"${hunter2}\"; };", "no -D option"),
+            (
+                "user_a=\"hunter2\u{fffd}\"; };",
+                "line 1: the entry is not UTF-8",
+            ),
         ] {
             let error =
                 options(&format!("KafkaServer {{ PLAIN required {body}"), "PLAIN").unwrap_err();

@@ -47,7 +47,7 @@ impl NodeConfig {
 
     /// Returns the TLS settings and the login with which this node connects to other brokers.
     #[must_use]
-    pub fn inter_broker_security(&self) -> ClientSecurity {
+    pub(crate) fn inter_broker_security(&self) -> ClientSecurity {
         ClientSecurity::new(
             self.security.connector(protocol::Listener::Broker),
             inter_broker_login(&self.unbound_broker_config()),

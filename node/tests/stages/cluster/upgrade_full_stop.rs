@@ -10,7 +10,7 @@ use crate::{
 
 pub(crate) const ALL: [(&str, Scenario); 2] = [
     (
-        "refused rolling upgrade, then a full stop",
+        "refused rolling upgrade and a full stop",
         refused_then_full_stop,
     ),
     ("forgotten old node", forgotten_node),

@@ -140,11 +140,9 @@ impl ShippedConsumer {
                     .push(Observation::Activity("shipped-assignment"));
             }
             GroupEvent::Consumer(ConsumerEvent::Batch(batch)) => {
-                let (partition_ref, from, to) = (
-                    self.partition_refs[&batch.partition],
-                    batch.records[0].offset,
-                    batch.next_offset,
-                );
+                let partition_ref = self.partition_refs[&batch.partition];
+                let from = batch.records[0].offset;
+                let to = batch.next_offset;
                 self.observe(GroupObservation::Consumed {
                     partition_ref,
                     from,

@@ -52,7 +52,14 @@ fn submit(
     request: &AlterPartitionRequestData,
     version: i16,
 ) -> Vec<wire_response::PartitionData> {
-    let decision = alter_partition(&fixture.image, &fixture.context(), request, version).unwrap();
+    let decision = alter_partition(
+        &fixture.image,
+        &fixture.context(),
+        &|_| None,
+        request,
+        version,
+    )
+    .unwrap();
     fixture.replay(&decision.records);
     decision
         .reply
@@ -247,7 +254,8 @@ fn stale_broker_fails_the_request_and_unknown_partitions_fail_individually() {
             broker_epoch: epoch,
             ..request(1, vec![good.clone()])
         };
-        let error = alter_partition(&fixture.image, &fixture.context(), &stale, 3).unwrap_err();
+        let error =
+            alter_partition(&fixture.image, &fixture.context(), &|_| None, &stale, 3).unwrap_err();
         assert_eq!(error.code, ErrorCode::StaleBrokerEpoch);
     }
     let unknown = wire_request::PartitionData {

@@ -44,7 +44,7 @@ fn request(kind: i8, partitions: Option<&[(&str, i32)]>) -> ElectLeadersRequestD
 type ElectionResults = Vec<(String, i32, i16, Option<String>)>;
 
 fn submit(fixture: &mut Fixture, request: &ElectLeadersRequestData) -> (i16, ElectionResults) {
-    let reply = fixture.decide(|image, context, _| elect_leaders(image, context, request));
+    let reply = fixture.decide(|image, context, _| elect_leaders(image, context, None, request));
     let results = reply.replica_election_results.iter().flat_map(|topic| {
         topic.partition_result.iter().map(|partition| {
             let message = partition.error_message.as_ref();
@@ -90,6 +90,7 @@ fn unclean_election_must_be_requested_and_is_reported() {
     let decision = elect_leaders(
         &fixture.image,
         &context,
+        None,
         &request(UNCLEAN, Some(&[("t", 0)])),
     );
     let reported = fixture.image.clone().replay(&decision.records[0]).unwrap();

@@ -87,7 +87,7 @@ impl Outage {
 
     fn elect(&mut self) -> i32 {
         let (fixture, all) = (&mut self.fixture, (Sweep::Leaderless, None));
-        let slice = sweep_slice_by(
+        let slice = sweep_slice(
             &fixture.image,
             &fixture.context(),
             Some(&self.reports),
@@ -111,8 +111,9 @@ impl Outage {
             .with_broker_id(state.leader.0)
             .with_broker_epoch(self.fixture.image.broker(state.leader).unwrap().epoch)
             .with_topics(vec![topic]);
-        self.fixture
-            .decide(|image, context, _| alter_partition(image, context, &request, 2).unwrap());
+        self.fixture.decide(|image, context, _| {
+            alter_partition(image, context, &|_| None, &request, 2).unwrap()
+        });
     }
 
     fn holders(&self) -> Vec<i32> {
@@ -244,7 +245,7 @@ fn unclean_election_picks_the_best_live_log_and_survives_a_snapshot() {
     let elect = |outage: &mut Outage| {
         let reports = Some(&outage.reports);
         let fixture = &mut outage.fixture;
-        fixture.decide(|image, context, _| elect_leaders_by(image, context, reports, &request));
+        fixture.decide(|image, context, _| elect_leaders(image, context, reports, &request));
         partition(fixture).leader
     };
     assert_eq!(elect(&mut outage), NO_LEADER, "2 has yet to report");

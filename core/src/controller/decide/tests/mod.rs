@@ -101,9 +101,9 @@ impl Fixture {
     fn sweep(&mut self, sweep: Sweep) -> usize {
         let mut after = None;
         for slices in 1.. {
-            let slice = sweep_slice(&self.image, &self.context(), sweep, after, 2);
+            let slice = sweep_slice(&self.image, &self.context(), None, (sweep, after), 2);
             self.replay(&slice.records);
-            after = slice.after.map(Into::into);
+            after = slice.after;
             if after.is_none() {
                 return slices;
             }

@@ -62,7 +62,7 @@ fn offline_replica_is_elected_only_after_its_report_is_withdrawn() {
     let unclean = ElectLeadersRequestData::default()
         .with_election_type(1)
         .with_topic_partitions(None);
-    fixture.decide(|image, context, _| elect_leaders(image, context, &unclean));
+    fixture.decide(|image, context, _| elect_leaders(image, context, None, &unclean));
     assert_eq!(state(&fixture), (-1, vec![], vec![], 1));
     assign(&mut fixture, 1, directory(1), &[0]);
     assert_eq!(state(&fixture), (1, vec![1], vec![], 2));

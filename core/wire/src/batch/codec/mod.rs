@@ -67,11 +67,11 @@ pub enum Compression {
 
 impl Compression {
     /// Kafka's default gzip level: whatever the codec prefers.
-    pub const GZIP_DEFAULT_LEVEL: i32 = -1;
+    pub(crate) const GZIP_DEFAULT_LEVEL: i32 = -1;
     /// Kafka's default LZ4 level.
-    pub const LZ4_DEFAULT_LEVEL: i32 = 9;
+    pub(crate) const LZ4_DEFAULT_LEVEL: i32 = 9;
     /// Kafka's default Zstandard level.
-    pub const ZSTD_DEFAULT_LEVEL: i32 = 3;
+    pub(crate) const ZSTD_DEFAULT_LEVEL: i32 = 3;
 
     /// Takes a codec at its default level.
     pub const fn of(codec: CompressionType) -> Self {

@@ -120,7 +120,7 @@ impl Consumer {
     }
 
     /// Tracks a topic's metadata before any of its partitions is assigned; see [`cluster`](Self::cluster).
-    pub fn want_topic(&mut self, topic: &TopicName) {
+    pub(crate) fn want_topic(&mut self, topic: &TopicName) {
         self.network.refresh.want(topic);
         self.needs_pump = true;
     }

@@ -21,10 +21,10 @@ mod sequencer;
 
 use std::collections::{BTreeMap, VecDeque};
 
+pub(crate) use self::partitioner::partition_for_key;
 pub use self::{
     config::{Acks, ProducerConfig},
     idempotence::{Idempotence, IdempotenceError},
-    partitioner::{murmur2, partition_for_key},
     record::{DeliveryReport, Failure, Header, Outcome, ProduceRecord, SendError, Sent},
 };
 use self::{

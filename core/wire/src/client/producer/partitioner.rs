@@ -5,13 +5,13 @@ use rand_chacha::ChaCha8Rng;
 
 /// Returns the partition of a key, as Kafka's clients agree on it.
 #[must_use]
-pub fn partition_for_key(key: &[u8], partitions: u32) -> u32 {
+pub(crate) fn partition_for_key(key: &[u8], partitions: u32) -> u32 {
     (murmur2(key) & 0x7fff_ffff) % partitions.max(1)
 }
 
 /// Hashes a key: MurmurHash2 with the seed that Kafka chose.
 #[must_use]
-pub fn murmur2(data: &[u8]) -> u32 {
+pub(crate) fn murmur2(data: &[u8]) -> u32 {
     const MIX: u32 = 0x5bd1_e995;
     let (words, tail) = data.as_chunks::<4>();
     // Kafka folds the length into the seed as a 32-bit number.

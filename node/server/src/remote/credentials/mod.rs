@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, path::Path, time::SystemTime};
 
 use rusty_s3::Credentials;
 use seedlog_core::config::{OverrideMap, broker_keys};
-use seedlog_net::text_file::read_text;
+use seedlog_net::text_file::read_lossy;
 
 use self::{issuer::Issuer, lease::Cache};
 use super::{Variables, failure::Failure, http::Client, setting};
@@ -68,7 +68,7 @@ impl Source {
 
 fn read(path: &str, profile: &str) -> Result<Credentials, String> {
     let text =
-        read_text(Path::new(path)).map_err(|error| format!("cannot read {path}: {error}"))?;
+        read_lossy(Path::new(path)).map_err(|error| format!("cannot read {path}: {error}"))?;
     parse(&text, profile).ok_or_else(|| {
         format!("{path} lacks aws_access_key_id or aws_secret_access_key in [{profile}]")
     })

@@ -64,7 +64,7 @@ impl Server {
                 resources,
                 limits,
                 Clock::start(),
-                Toy::start(),
+                Box::new(Toy::start()),
                 observer,
                 stop,
             )

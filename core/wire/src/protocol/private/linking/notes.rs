@@ -26,7 +26,7 @@ pub enum NoteKind {
 impl NoteKind {
     /// Returns whether a status with such a note fails its check.
     #[must_use]
-    pub fn needs_attention(self) -> bool {
+    pub(crate) fn needs_attention(self) -> bool {
         self < Self::Waiting
     }
 }
