@@ -1,6 +1,6 @@
 //! The APIs and versions of Kafka 4.4, which the wire crate lacks.
 //!
-//! Its structs are public and cannot gain fields. A decoded message therefore holds each new field among its unknown tagged fields,
+//! Its structs are not ours, so they lack the fields. A decoded message therefore holds each new field among its unknown tagged fields,
 //! under a reserved tag; on the wire, the field is where Kafka has it.
 
 mod layout;
