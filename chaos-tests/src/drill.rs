@@ -286,7 +286,6 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B204, &["RemoteLog"]),
     single(Planted::B205, &["LogStart", "RemoteLog"]),
     cluster(Planted::B206, &["audit-bystander"]),
-    cluster(Planted::B207, &["audit-bystander"]),
     cluster(Planted::B220, &["ShareDeadLetter"]),
     single(Planted::B221, &["ProducerState", "lost-write", "TxnAtomic"]),
     single(Planted::B222, &["MirrorStart"]),

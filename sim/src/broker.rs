@@ -171,6 +171,10 @@ impl Node for RealBroker {
         self.broker.compare_with_replay(perform)
     }
 
+    fn fetch_read_bytes(&self) -> u64 {
+        self.broker.fetch_read_bytes()
+    }
+
     fn client_memory(&self) -> usize {
         self.sockets.buffered_bytes() + self.broker.client_bytes()
     }

@@ -45,6 +45,11 @@ pub trait Node {
     fn client_memory(&self) -> usize {
         0
     }
+
+    /// Returns the size of all reads that its fetches have submitted.
+    fn fetch_read_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// How much of a frame has arrived.

@@ -27,6 +27,12 @@ impl Broker {
         self.frontend.counted_bytes() + self.replicas.partitions().remote_cache_bytes()
     }
 
+    /// Returns the size of all reads that fetches have submitted. The driver's reads of their file ranges are not included.
+    #[must_use]
+    pub const fn fetch_read_bytes(&self) -> u64 {
+        self.storage.fetch_read_bytes()
+    }
+
     /// Names the budgets for which clients wait long.
     pub(super) fn report_full_budgets(&mut self) {
         let (node, now) = (self.config.node_id, self.now.instant);

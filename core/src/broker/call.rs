@@ -10,7 +10,7 @@ use crate::{
     registry::Command,
     remote::StoreResult,
     security::TokenVerifier,
-    storage::{Completion, FileId, StorageFault},
+    storage::{Completion, RangeError},
     time::Instant,
 };
 
@@ -80,13 +80,8 @@ pub enum Call {
     Storage(Completion),
     /// Several storage operations completed, in this order. Handling them together lets them share an fsync.
     StorageMany(Vec<Completion>),
-    /// A file range of an outgoing frame could not be read; the connection was closed.
-    RangeUnreadable {
-        /// The file.
-        file: FileId,
-        /// The I/O error.
-        fault: StorageFault,
-    },
+    /// A file range of an outgoing frame is unreadable or corrupt; the connection was closed.
+    RangeUnreadable(RangeError),
     /// A part of an fsync has become durable. Without this, an fsync of many files on a slow disk looks like a stall.
     FsyncProgress {
         /// The lowest [`OpId::seq`](crate::storage::OpId::seq) among the operations that have progressed since the last report.

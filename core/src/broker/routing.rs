@@ -10,7 +10,7 @@ use crate::{
     ids::ConnectionId,
     protocol::{ErrorCode, Listener},
     replica_manager::{Origin, PartitionChange, ReplicaEvent},
-    storage::{Completion, Owner, StorageFault},
+    storage::{Completion, Owner, RangeError, StorageFault},
 };
 
 impl Broker {
@@ -35,9 +35,7 @@ impl Broker {
 
             Call::Storage(completion) => self.route_completion(completion),
             Call::StorageMany(completions) => self.route_completions(completions),
-            Call::RangeUnreadable { file, fault } => {
-                self.emit(Event::RangeUnreadable { file, fault });
-            }
+            Call::RangeUnreadable(error) => self.on_range_unreadable(error),
             Call::FsyncProgress { oldest_seq } => self.disk.on_fsync_progress(oldest_seq),
             Call::Volume {
                 total_bytes,
@@ -143,6 +141,16 @@ impl Broker {
             LOG_DIR => self.on_log_dir_completion(completion),
             _ => self.on_replica_completion(completion),
         }
+    }
+
+    /// The driver's word takes no log offline: the range may have been truncated or deleted meanwhile.
+    fn on_range_unreadable(&mut self, error: RangeError) {
+        if let Some(fault) = error.fault {
+            let file = error.file;
+            self.emit(Event::RangeUnreadable { file, fault });
+        }
+        let (replicas, mut env) = self.replicas();
+        replicas.recheck(&mut env, error);
     }
 
     pub(super) fn on_replica_completion(&mut self, completion: Completion) {

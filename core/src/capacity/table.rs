@@ -107,11 +107,11 @@ capacities! {
     TailCacheSharedBatches = 8, Size(1);
     /// The newest batches of a log whose positions are known.
     TailIndexBatches = 1024, Size(2);
-    /// A period with this many verified spans ends early.
-    VerifiedSpans = 8_192, Size(1);
+    /// One read of batch headers. Each fetch may have one in flight, as part of the fixed cost of its connection.
+    HeaderReadBytes = 16 * KIB, Size(64);
     /// The ends of earlier fetches that a log remembers.
     ResumePoints = 32, Size(1);
-    /// One disk read of a fetch. Like the chunks below, it grows to hold a larger batch.
+    /// One disk read that returns bytes. Like the chunks below, it grows to hold a larger batch.
     FetchReadBytes = 8 * MIB, Size(2 * KIB);
     /// The entries per read of a search in an index file.
     IndexSearchEntries = 512, Size(1);

@@ -2,47 +2,51 @@
 //!
 //! | response | when the share is full |
 //! | --- | --- |
-//! | records | the fetch waits for its [turn](super::response_queue) before it reads |
-//! | a large description or listing | it is dropped, and the request runs again at its turn |
+//! | records | they take none of it: the driver reads them as the socket takes them |
+//! | a large description or listing | it is dropped, and the request runs again at its [turn](super::response_queue) |
 //! | any other, and pending requests | they cannot wait, so the connection that has held them longest is evicted |
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{
-    Frontend, RequestToken, Services, connection::LARGE_BYTES, fetch, response_queue::Waiter,
+use super::{Call, Frontend, RequestToken, Services};
+use crate::{
+    effect::Effect,
+    ids::ConnectionId,
+    protocol::{FetchFrame, FramePart},
+    storage::{Frame, Part},
+    time::Instant,
 };
-use crate::{effect::Effect, ids::ConnectionId, storage::Frame, time::Instant};
 
 impl Frontend {
     /// Continues the requests whose turn has come.
     #[inline]
-    pub(super) fn serve_turns(&mut self, services: &mut Services<'_>) {
-        while let Some((connection, waiter)) = self.responses.take_next() {
-            match waiter {
-                Waiter::Fetch => fetch::on_turn(self, services, connection),
-                Waiter::ShareFetch => {
-                    self.shares
-                        .on_turn(services, &mut self.responses, connection)
-                }
-                Waiter::Repeated(bytes) => {
-                    if self.connections.repeat(connection) {
-                        self.responses.admit(connection, bytes);
-                    }
-                    self.make_runnable(connection);
-                }
+    pub(super) fn serve_turns(&mut self) {
+        while let Some((connection, bytes)) = self.responses.take_next() {
+            if self.connections.repeat(connection) {
+                self.responses.admit(connection, bytes);
             }
+            self.make_runnable(connection);
         }
     }
 
-    /// Counts a response with `bytes` of records in memory, which were read in the connection's turn.
-    pub(super) fn on_records_sent(&mut self, connection: ConnectionId, bytes: usize) {
-        if bytes >= LARGE_BYTES && self.connections.takes_responses(connection) {
-            self.responses.admit(connection, bytes);
-        } else {
-            self.responses.leave(connection);
+    /// Sends a Fetch or ShareFetch response. `records` fills its gaps, by their slots.
+    pub(super) fn send_records(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        frame: FetchFrame,
+        mut records: Vec<Vec<Part>>,
+    ) {
+        let mut parts = Vec::with_capacity(frame.parts.len() + records.len());
+        for part in frame.parts {
+            match part {
+                FramePart::Head(bytes) => parts.push(Part::Bytes(bytes)),
+                FramePart::Records(gap) => parts.append(&mut records[gap.slot as usize]),
+            }
         }
+        self.send(services.outputs, call.token, Some(Frame::Parts(parts)));
     }
 
     /// Sends a large response that is not a fetch's. Its size was not known before it was built.
@@ -55,10 +59,9 @@ impl Frontend {
     ) {
         let connection = token.connection;
         if self.connections.can_repeat(token) {
-            if !self.responses.has_headroom() {
-                self.responses.join(connection, services.now.instant);
+            if !self.responses.has_room() {
                 self.responses
-                    .wait(connection, Waiter::Repeated(bytes.len()));
+                    .wait(connection, bytes.len(), services.now.instant);
                 return self.connections.defer(token);
             }
             self.responses.admit(connection, bytes.len());
@@ -95,9 +98,6 @@ impl Frontend {
 
     /// Sums up all that is counted for clients. Some bytes count twice, so only 0 is exact.
     pub(crate) const fn counted_bytes(&self) -> usize {
-        self.produce_bytes()
-            + self.connections.pinned_bytes()
-            + self.responses.used_bytes()
-            + self.fetches.disk_read_bytes()
+        self.produce_bytes() + self.connections.pinned_bytes() + self.responses.used_bytes()
     }
 }

@@ -148,7 +148,7 @@ impl Frontend {
             produces: produce::PendingProduces::new(fixed),
             producer_ids: producer_ids::ProducerIds::default(),
             shares: share::ShareRequests::new(fixed, response_bytes, planted),
-            fetches: fetch::ParkedFetches::new(fixed, session_slots, memory, planted),
+            fetches: fetch::ParkedFetches::new(fixed, session_slots, planted),
             session_ids,
             volume: None,
             log_dirs: log_dirs::PendingDescriptions::default(),
@@ -206,7 +206,7 @@ impl Frontend {
     /// Starts every request that may start now on connections of one kind.
     pub(crate) fn run(&mut self, services: &mut Services<'_>, kind: Listener) {
         if kind == Listener::Broker {
-            self.serve_turns(services);
+            self.serve_turns();
         }
         while let Some(connection) = self.runnable[kind as usize].pop_front() {
             while let Some((token, frame)) = self.connections.dequeue(connection) {
@@ -227,8 +227,7 @@ impl Frontend {
                 produce::on_acknowledged(self, services, token, result);
             }
             Completed::Read(id, result) if share::owns(id) => {
-                self.shares
-                    .on_read(services, &mut self.responses, id, result)
+                self.shares.on_read(services, id, result)
             }
             Completed::Lookup(id, result) if share::owns(id) => {
                 self.shares.on_found(services, id, result)

@@ -216,18 +216,43 @@ pub struct ReadRequest {
     pub min_one_batch: bool,
     /// No record at or past this offset is returned, nor any byte of its batch.
     pub limit: Offset,
-    /// Records below this offset are never truncated, so they may be returned as a file range. Later records are always
-    /// copied, because a truncation could replace the bytes before a range is sent.
-    pub settled: Offset,
+    /// Whether the batches are read, or only located.
+    pub form: ReadForm,
     /// The id for [`LogEvent::ReadDone`].
     pub id: ReadId,
 }
 
-impl ReadRequest {
-    /// Returns the offset below which the result may be a file range.
-    pub(super) fn range_limit(&self) -> Offset {
-        self.limit.min(self.settled)
-    }
+/// How a read returns its batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadForm {
+    /// As verified bytes in memory.
+    Bytes,
+    /// As a file range, which the driver verifies when it sends it.
+    Range(RangeOptions),
+}
+
+/// The particulars of a [`ReadForm::Range`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RangeOptions {
+    /// Records below this offset are never truncated. The driver copies later ones, because bytes that are queued in a socket
+    /// would follow a change of the file.
+    pub settled: Offset,
+    /// Batches in the tail cache are returned as bytes instead.
+    pub takes_cached: bool,
+    /// Empty batches are left out. If there are no others, the result is the last of them.
+    pub hides_empty_batches: bool,
+    /// Fills [`FetchSlice::headers`].
+    pub listing: Option<Listing>,
+}
+
+/// The batch headers that a reader wants, in order to send only some of the batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Listing {
+    /// No batch that starts at or past this offset is listed, unless it is the first.
+    pub until: Offset,
+    /// Transactional batches are verified, because the reader will skip some for their headers. Empty and control batches always
+    /// are.
+    pub verifies_transactional: bool,
 }
 
 /// The immediate result of a read.
@@ -274,6 +299,8 @@ pub struct FetchSlice {
     pub base_offset: Offset,
     /// The offset after the last batch; the requested offset if the slice is empty.
     pub next_offset: Offset,
+    /// The headers of the batches of a file range, if the read had a [`Listing`].
+    pub headers: Vec<[u8; HEADER_BYTES]>,
 }
 
 /// The target of a lookup, as in ListOffsets.

@@ -39,6 +39,18 @@ impl<E: Copy> IndexSearch<E> {
         }
     }
 
+    /// Restricts a new search to `count` entries from index `first` on.
+    pub(super) fn within(mut self, first: u32, count: u32) -> Self {
+        self.low = first.min(self.high);
+        self.high = self.high.min(self.low.saturating_add(count));
+        self
+    }
+
+    /// Returns how many entries are known to be at or below the target.
+    pub(super) const fn entries_below(&self) -> u32 {
+        self.low
+    }
+
     pub(super) fn step(&self) -> SearchStep {
         let remaining = self.high - self.low;
         if remaining == 0 {

@@ -78,8 +78,9 @@ pub(crate) mod tests;
 pub(crate) use cleaner::{PassBudget, Removals};
 pub(crate) use epochs::EPOCH_FILE;
 pub use event::{
-    AppendBatch, AppendError, Appended, FetchSlice, FoundOffset, LogContext, LogEvent,
-    LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome, ReadRequest,
+    AppendBatch, AppendError, Appended, FetchSlice, FoundOffset, Listing, LogContext, LogEvent,
+    LookupOutcome, LookupTarget, RangeOptions, ReadError, ReadForm, ReadId, ReadOutcome,
+    ReadRequest,
 };
 pub(crate) use flush_set::FlushSet;
 pub use flush_set::PendingFlush;

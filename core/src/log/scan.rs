@@ -8,7 +8,7 @@ use crate::{
 /// The size of a batch header.
 pub const HEADER_BYTES: usize = HEADER_SIZE;
 
-const HEADER_LEN: u32 = 61;
+pub(super) const HEADER_LEN: u32 = 61;
 const CRC_POSITION: usize = 17;
 const ATTRIBUTES_POSITION: usize = 21;
 
@@ -62,7 +62,7 @@ pub(super) fn is_crc_valid(batch: &[u8]) -> bool {
 /// The result of parsing one batch from a chunk of a `.log` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Parsed {
-    /// A complete batch. Its CRC is not verified.
+    /// A batch that the file has room for. Its CRC is not verified.
     Batch(BatchMetadata),
     /// The chunk ends before the batch does, and the file is long enough to contain the rest.
     Incomplete {
@@ -75,22 +75,21 @@ pub(super) enum Parsed {
 
 /// Parses the first batch of `bytes`. The file has `file_left` bytes from this position.
 pub(super) fn parse_batch(bytes: &[u8], file_left: u64) -> Parsed {
-    let need = if bytes.len() < HEADER_BYTES {
-        HEADER_LEN
-    } else {
-        match BatchMetadata::read(bytes) {
-            None => return Parsed::Invalid,
-            Some(facts) if usize::try_from(facts.size).is_ok_and(|size| size <= bytes.len()) => {
-                return Parsed::Batch(facts);
-            }
-            Some(facts) => facts.size,
+    match parse_header(bytes, file_left) {
+        Parsed::Batch(facts) if facts.size as usize > bytes.len() => {
+            Parsed::Incomplete { need: facts.size }
         }
-    };
-    if u64::from(need) > file_left {
-        Parsed::Invalid
-    } else {
-        Parsed::Incomplete { need }
+        parsed => parsed,
     }
+}
+
+/// As [`parse_batch`], but the header is enough.
+pub(super) fn parse_header(bytes: &[u8], file_left: u64) -> Parsed {
+    if bytes.len() < HEADER_BYTES && u64::from(HEADER_LEN) <= file_left {
+        return Parsed::Incomplete { need: HEADER_LEN };
+    }
+    let facts = BatchMetadata::read(bytes).filter(|facts| u64::from(facts.size) <= file_left);
+    facts.map_or(Parsed::Invalid, Parsed::Batch)
 }
 
 /// The offsets and leader epoch that the next batch must have.

@@ -248,7 +248,7 @@ impl Raft {
 pub(super) fn gather(parts: Vec<Part>) -> Bytes {
     let mut parts = parts.into_iter().filter_map(|part| match part {
         Part::Bytes(bytes) => Some(bytes),
-        Part::File(_) => None,
+        Part::File(_) | Part::Downloaded(_) => None,
     });
     let Some(first) = parts.next() else {
         return Bytes::new();

@@ -12,7 +12,7 @@ use crate::{
     ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
         AppendBatch, AppendError, FetchSlice, FlushSet, Log, LogContext, LogEvent, OpenHint,
-        PendingFlush, ReadError, ReadId, ReadOutcome, ReadRequest, Replicas,
+        PendingFlush, ReadError, ReadForm, ReadId, ReadOutcome, ReadRequest, Replicas,
     },
     storage::{Completion, FilePath, OpId, Owner, StorageFault},
     time::Instant,
@@ -301,7 +301,7 @@ impl MetadataLog {
             min_one_batch: true,
             limit: self.log.end(),
             // The log then returns verified bytes, and never a file range.
-            settled: 0,
+            form: ReadForm::Bytes,
             id,
         };
         let outcome = self.log.read(&mut context(cx, &mut self.events), request);

@@ -13,7 +13,8 @@ use crate::{
     registry::Command,
     remote::StoreError,
     storage::{
-        Completion, DirEntry, EntryKind, FaultKind, FileId, OpId, OpResult, Owner, StorageFault,
+        Completion, DirEntry, EntryKind, FaultKind, FileId, OpId, OpResult, Owner, RangeError,
+        StorageFault,
     },
     time::{Instant, Now, Timestamp},
 };
@@ -159,7 +160,17 @@ impl<'a> Encoder<'a> {
             Call::StorageMany(completions) => self
                 .input(now, &[6])
                 .list(completions.iter(), Self::completion),
-            Call::RangeUnreadable { file, fault } => self.input(now, &[7, file.0]).fault(*fault),
+            Call::RangeUnreadable(error) => self
+                .input(
+                    now,
+                    &[
+                        10,
+                        error.file.0,
+                        error.log.0.into(),
+                        error.offset.cast_unsigned(),
+                    ],
+                )
+                .list(error.fault.into_iter(), Self::fault),
             Call::Timeout => self.input(now, &[8]),
             Call::Stop => self.input(now, &[9]),
 
@@ -396,12 +407,21 @@ impl Decoder {
             },
             5 => Call::Storage(self.completion()?),
             6 => Call::StorageMany(self.list(Self::completion)?),
-            7 => Call::RangeUnreadable {
+            // Recordings of 0.4.0 name no batch.
+            7 => Call::RangeUnreadable(RangeError {
                 file: FileId(self.number()?),
-                fault: self.fault()?,
-            },
+                log: Owner::NOBODY,
+                offset: 0,
+                fault: Some(self.fault()?),
+            }),
             8 => Call::Timeout,
             9 => Call::Stop,
+            10 => Call::RangeUnreadable(RangeError {
+                file: FileId(self.number()?),
+                log: Owner(self.number()?),
+                offset: self.number::<u64>()?.cast_signed(),
+                fault: self.list::<_, Vec<_>>(Self::fault)?.pop(),
+            }),
             _ => return None,
         })
     }

@@ -39,7 +39,7 @@ impl Digest {
                 match frame {
                     Frame::Whole(bytes) => self.0.write(bytes),
                     Frame::Parts(parts) => parts.iter().for_each(|part| match part {
-                        Part::Bytes(bytes) => self.0.write(bytes),
+                        Part::Bytes(bytes) | Part::Downloaded(bytes) => self.0.write(bytes),
                         Part::File(range) => self.words(&[
                             range.file.0,
                             range.generation.0.into(),

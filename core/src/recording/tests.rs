@@ -85,10 +85,12 @@ fn entries() -> Vec<Entry> {
         Call::Sent { connection },
         Call::Storage(completions[0].clone()),
         Call::StorageMany(completions.into()),
-        Call::RangeUnreadable {
+        Call::RangeUnreadable(crate::storage::RangeError {
             file: FileId(6),
-            fault,
-        },
+            log: Owner(7),
+            offset: 1 << 40,
+            fault: Some(fault),
+        }),
         Call::Timeout,
         Call::Stop,
     ];

@@ -51,7 +51,7 @@ use crate::{
         PartitionState, Partitions, ReplicationConfig, SequencedBatch, SlotId, Tiers,
         TopicIdPartition,
     },
-    storage::{Completion, FilePath, Owner},
+    storage::{Completion, FilePath, Owner, RangeError},
     time::{Instant, Timestamp},
 };
 
@@ -214,6 +214,16 @@ impl ReplicaManager {
                     self.partitions.on_completion(&mut env.io, slot, completion);
                 }
             }
+        }
+    }
+
+    /// Has a log read the batch that a driver could not send.
+    pub(crate) fn recheck(&mut self, env: &mut Env<'_>, error: RangeError) {
+        if let Some(slot) = SlotId::of(error.log) {
+            self.partitions
+                .with(&mut env.io, slot, |partition, log, effects| {
+                    partition.recheck(log, error.offset, effects);
+                });
         }
     }
 

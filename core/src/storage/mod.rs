@@ -23,6 +23,7 @@ pub mod contract;
 mod link_counts;
 mod op;
 mod part;
+mod range_reader;
 mod record_buffer;
 mod record_write;
 
@@ -32,7 +33,8 @@ pub use op::{
     Completion, DirEntry, EntryKind, FaultKind, FileOp, OpResult, StorageFault, StorageOp,
     SyncTarget,
 };
-pub use part::{FileRange, Frame, Head, Part, WriteData};
+pub use part::{ExpectedBatches, FileRange, Frame, Head, Part, WriteData};
+pub use range_reader::{RangeError, RangeReader};
 pub use record_buffer::RecordBuffer;
 pub(crate) use record_write::RecordPieces;
 pub use record_write::RecordWrite;
@@ -157,9 +159,19 @@ pub struct StorageQueue {
     next_file: u64,
     next_op: u64,
     record: Option<RecordWrite>,
+    fetch_read_bytes: u64,
 }
 
 impl StorageQueue {
+    /// Counts a read that serves a Fetch or a ShareFetch.
+    pub(crate) const fn count_fetch_read(&mut self, bytes: u32) {
+        self.fetch_read_bytes += bytes as u64;
+    }
+
+    pub(crate) const fn fetch_read_bytes(&self) -> u64 {
+        self.fetch_read_bytes
+    }
+
     /// Reserves an id for a file about to be opened.
     pub const fn new_file(&mut self) -> FileId {
         self.next_file += 1;

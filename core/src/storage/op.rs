@@ -46,7 +46,7 @@ pub enum FileOp {
         /// The bytes to write.
         data: WriteData,
     },
-    /// Reads bytes. A read is short only at the end of the file. See also [`FileOp::read_stamp`].
+    /// Reads bytes. A read is short only at the end of the file.
     Read {
         /// The open file to read from.
         file: FileId,
@@ -93,35 +93,7 @@ pub enum FileOp {
     },
 }
 
-/// No file has a byte there.
-const STAMP_AT: u64 = i64::MAX as u64;
-
 impl FileOp {
-    /// Returns the empty read that asks for a file's change stamp: 8 bytes that differ after a write, as its change time does.
-    ///
-    /// A driver may treat it as any other read. Consumers then share no verification.
-    #[must_use]
-    pub const fn read_stamp(file: FileId) -> Self {
-        Self::Read {
-            file,
-            at: STAMP_AT,
-            len: 0,
-        }
-    }
-
-    /// Returns whether this is a [`Self::read_stamp`].
-    #[must_use]
-    pub const fn reads_stamp(&self) -> bool {
-        matches!(
-            self,
-            Self::Read {
-                at: STAMP_AT,
-                len: 0,
-                ..
-            }
-        )
-    }
-
     /// Makes the fsync of one directory.
     pub(crate) fn sync_dir(dir: FilePath) -> Self {
         Self::Sync {

@@ -1,10 +1,11 @@
 //! Zero-copy buffers and file ranges for writes to files and sockets.
 
-use std::fmt;
+use std::{fmt, ops::Range};
 
 use bytes::Bytes;
 
-use super::{FileId, Generation};
+use super::{FileId, Generation, Owner};
+use crate::ids::{Epoch, Offset};
 
 /// Up to 64 bytes held inline: a patched batch header never needs an allocation.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,8 +85,9 @@ impl fmt::Debug for WriteData {
     }
 }
 
-/// A byte range in one generation of a file. A truncation invalidates it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A byte range in one generation of a file. A truncation invalidates it. The driver sends it with a
+/// [`RangeReader`](super::RangeReader).
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileRange {
     /// The open file that holds the bytes.
     pub file: FileId,
@@ -95,6 +97,36 @@ pub struct FileRange {
     pub at: u64,
     /// The length of the range, which lies entirely within the file.
     pub len: u32,
+    /// What the bytes must be, if they are part of a log.
+    pub batches: Option<ExpectedBatches>,
+}
+
+impl FileRange {
+    /// Returns how many bytes the range puts on the wire.
+    #[must_use]
+    pub const fn sent_len(&self) -> usize {
+        match &self.batches {
+            Some(batches) => (self.len - batches.empty_bytes) as usize,
+            None => self.len as usize,
+        }
+    }
+}
+
+/// What a log knows about the batches of a range that it has not read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpectedBatches {
+    pub(crate) log: Owner,
+    /// From the base offset of the first batch to the offset after the last.
+    pub(crate) offsets: Range<Offset>,
+    /// The leader epoch at the start of the range, if the log knows it.
+    pub(crate) epoch: Option<Epoch>,
+    /// The epochs that start later in the range.
+    pub(crate) later_epochs: Vec<(Epoch, Offset)>,
+    pub(crate) allows_gaps: bool,
+    /// The size of the empty batches that are left out. At 0, every batch is sent.
+    pub(crate) empty_bytes: u32,
+    /// The socket may refer to the file's pages.
+    pub(crate) is_zero_copy: bool,
 }
 
 /// A piece of a frame.
@@ -104,6 +136,8 @@ pub enum Part {
     Bytes(Bytes),
     /// Bytes of a file, read by the driver when it sends them.
     File(FileRange),
+    /// Records from the object store. The driver moves them out of memory if the socket does not take them at once.
+    Downloaded(Bytes),
 }
 
 impl Part {
@@ -111,16 +145,25 @@ impl Part {
     #[must_use]
     pub const fn len(&self) -> usize {
         match self {
-            Self::Bytes(bytes) => bytes.len(),
-            Self::File(range) => range.len as usize,
+            Self::Bytes(bytes) | Self::Downloaded(bytes) => bytes.len(),
+            Self::File(range) => range.sent_len(),
         }
     }
 
-    /// Returns how many bytes of the part are held in memory.
+    /// Returns the bytes, unless they are in a file.
+    #[must_use]
+    pub const fn bytes(&self) -> Option<&Bytes> {
+        match self {
+            Self::Bytes(bytes) | Self::Downloaded(bytes) => Some(bytes),
+            Self::File(_) => None,
+        }
+    }
+
+    /// Returns how many bytes stay in memory while the part waits for its socket.
     pub(crate) const fn memory(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
-            Self::File(_) => 0,
+            Self::File(_) | Self::Downloaded(_) => 0,
         }
     }
 
@@ -136,6 +179,7 @@ impl fmt::Debug for Part {
         match self {
             Self::Bytes(bytes) => write!(f, "Bytes({})", bytes.len()),
             Self::File(range) => range.fmt(f),
+            Self::Downloaded(bytes) => write!(f, "Downloaded({})", bytes.len()),
         }
     }
 }
@@ -159,12 +203,20 @@ impl Frame {
         }
     }
 
-    /// Returns how many bytes of the frame are held in memory.
+    /// Returns how many bytes stay in memory while the frame waits for its socket.
     #[must_use]
     pub fn memory(&self) -> usize {
         match self {
             Self::Whole(bytes) => bytes.len(),
             Self::Parts(parts) => parts.iter().map(Part::memory).sum(),
+        }
+    }
+
+    /// Returns how many bytes of the frame are not file ranges.
+    pub(crate) fn loaded_len(&self) -> usize {
+        match self {
+            Self::Whole(bytes) => bytes.len(),
+            Self::Parts(parts) => parts.iter().filter_map(Part::bytes).map(Bytes::len).sum(),
         }
     }
 

@@ -187,7 +187,6 @@ planted! {
     B204 COPY_WRITES_TO_STORE "A restored or copied cluster writes and deletes where the original still runs.",
     B205 INDEX_IS_PROOF "Records are deleted locally because their index is in the store, although their chunks are not.",
     B206 ALL_PRODUCERS_PAUSE "When pending Produce requests fill their budget, every producer is paused.",
-    B207 FOLLOWERS_SHARE_MEMORY "Responses to followers shrink when clients hold the memory for responses.",
     B220 ARCHIVED_BEFORE_DEAD_LETTER "A record is archived when its dead letter is sent, not when that is committed.",
     B221 MIRRORED_PRODUCERS_STAY "The source's producers outlive the cutover, so a new producer with the same id has its writes dropped.",
     B222 MIRROR_TRIMS_TO_RESUME_OFFSET "A mirror's new leader takes the offset at which it resumes for the source's log start.",

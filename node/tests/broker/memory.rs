@@ -100,7 +100,7 @@ fn burst(producers: usize, bytes: usize) {
     setrlimit(Resource::Nofile, Rlimit { current, ..files }).unwrap();
     let dir = temp_dir();
     let mut site = Site::standalone(dir.path(), "seedlog.memory.budget.bytes=33554432\n");
-    site.pretend_cores(8);
+    site.pretend_cores(4);
     let broker = site.start();
     let connect = |_| {
         let mut client = Connection::to(broker.address());

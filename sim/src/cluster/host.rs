@@ -66,6 +66,7 @@ pub(super) struct Host {
     pub(super) machine: Option<Box<dyn Node>>,
     pub(super) status: Status,
     pub(super) incarnation: u64,
+    pub(super) fetch_costs: super::ranges::FetchCosts,
     pub(super) device: Device,
     pub(super) clock: Clock,
     pub(super) stream: Stream,

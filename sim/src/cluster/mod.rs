@@ -48,6 +48,7 @@ mod operator_faults;
 mod peer_side;
 mod permanent_faults;
 mod plan_runner;
+mod ranges;
 mod rare;
 mod requests;
 pub(crate) mod service;
@@ -129,6 +130,7 @@ impl Cluster {
         let disk = streams.numbered("disk", number);
         let skew = surroundings.skew_ms.get(index).copied().unwrap_or_default();
         Host {
+            fetch_costs: ranges::FetchCosts::default(),
             device: Device::new(seat.config.log_dirs, surroundings.disks.clone(), disk),
             clock: Clock::new(skew),
             stream: streams.numbered("node", number),

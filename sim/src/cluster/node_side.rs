@@ -2,18 +2,18 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use bytes::{Bytes, BytesMut};
 use seedlog_core::{
     broker::{Call, Effect, Identity},
     event::Event,
     ids::{ConnectionId, Uuid},
-    storage::{FileId, Frame, Part, StorageFault, StorageOp},
+    storage::{Frame, StorageOp},
 };
 
 use super::{
     Cluster, ClusterEvent, Status,
     naming::{decisive_of, fold_input, fold_op, name_of},
     plan_runner::Strike,
+    ranges::FetchCosts,
 };
 use crate::{
     checker::{NodeChange, Seen},
@@ -35,6 +35,7 @@ impl Cluster {
         super::clock_budget::before_start(self, node);
         let host = &mut self.hosts[node];
         host.incarnation += 1;
+        host.fetch_costs = FetchCosts::default();
         host.starts += 1;
         host.clock.restart(now, host.stream.magnitude(1..=1 << 50));
         let identity = Identity {
@@ -421,6 +422,7 @@ impl Cluster {
         if self.see_twin_response(node, connection, &frame) {
             return;
         }
+        self.count_delivery(node, &frame);
         let now = self.engine.now();
         let Some((link, side)) = self.link_of(node, connection) else {
             return;
@@ -430,9 +432,9 @@ impl Cluster {
         }
         let bytes = match self.assemble(node, frame) {
             Ok(bytes) => bytes,
-            Err((file, fault)) => {
+            Err(error) => {
                 self.hang_up(node, connection);
-                self.feed(node, Call::RangeUnreadable { file, fault });
+                self.feed(node, Call::RangeUnreadable(error));
                 return;
             }
         };
@@ -596,35 +598,6 @@ impl Cluster {
     pub(super) fn log_view(&self, node: usize) -> model::LogView {
         let disk = &self.hosts[node].device.disk;
         model::view(self.checkers.model().partition_table(), disk)
-    }
-
-    /// Assembles a frame from the current contents of its file ranges.
-    pub(super) fn assemble(
-        &self,
-        node: usize,
-        frame: Frame,
-    ) -> Result<Bytes, (FileId, StorageFault)> {
-        let parts = match frame {
-            Frame::Whole(bytes) => return Ok(bytes),
-            Frame::Parts(parts) => parts,
-        };
-        let mut whole = BytesMut::with_capacity(parts.iter().map(Part::len).sum());
-        for part in parts {
-            match part {
-                Part::Bytes(bytes) => whole.extend_from_slice(&bytes),
-                Part::File(range) => {
-                    let disk = &self.hosts[node].device.disk;
-                    let read = disk.read(range.file, range.at, range.len);
-                    let bytes = read.map_err(|fault| (range.file, fault))?;
-                    if bytes.len() != range.len as usize {
-                        let fault = StorageFault::new(seedlog_core::storage::FaultKind::Io);
-                        return Err((range.file, fault));
-                    }
-                    whole.extend_from_slice(&bytes);
-                }
-            }
-        }
-        Ok(whole.freeze())
     }
 }
 

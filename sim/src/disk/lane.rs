@@ -35,9 +35,7 @@ impl Lane {
         // Completions of one file come in order, also of operations that end at the same instant.
         let done = done.max(effect).max(self.done.plus_nanos(1));
         if let FileOp::Read { at, len, .. } = op {
-            if !op.reads_stamp() {
-                self.read_end = self.read_end.max(at.saturating_add(u64::from(*len)));
-            }
+            self.read_end = self.read_end.max(at.saturating_add(u64::from(*len)));
             self.reads_done = self.reads_done.max(done.plus_nanos(1));
         } else {
             (self.effect, self.done) = (effect, done);

@@ -272,10 +272,6 @@ impl Disk {
                 let parts = [data.head.as_slice(), &data.body[..]];
                 self.write(*file, *at, parts)
             }
-            FileOp::Read { file, .. } if op.reads_stamp() => {
-                let stamp = u64::from(crc32c::crc32c(&self.read(*file, 0, u32::MAX)?));
-                Ok(OpResult::Data(Bytes::copy_from_slice(&stamp.to_be_bytes())))
-            }
             FileOp::Read { file, at, len } => self.read(*file, *at, *len).map(OpResult::Data),
             FileOp::Truncate { file, len } => self.truncate(*file, *len),
             FileOp::Sync { .. } => Ok(OpResult::Done),

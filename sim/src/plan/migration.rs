@@ -12,8 +12,10 @@ const MEMBERS: [(&str, &str); 5] = [
 ];
 
 /// The member, and its old and new value.
-const VALUES: [(&str, &str, &str); 3] = [
+const VALUES: [(&str, &str, &str); 4] = [
     ("damage", "Cut", "Truncate"),
+    // The capacity that took its place.
+    ("name", "VerifiedSpans", "HeaderReadBytes"),
     ("event", "Answered", "Responded"),
     ("event", "TailCut", "TailTruncated"),
 ];

@@ -17,7 +17,7 @@ use crate::{
             MetadataRequestData, MetadataRequestTopic, wire::fetch_request::FetchPartition,
         },
     },
-    storage::{Completion, FileOp, Frame, StorageOp},
+    storage::{Completion, Frame, StorageOp},
 };
 
 const BUDGET: usize = 16 << 20;
@@ -65,7 +65,6 @@ fn fetch_all() -> FetchRequestData {
 struct Stalled {
     unsent: BTreeMap<ConnectionId, Frame>,
     evicted: Vec<u64>,
-    reads_max: usize,
 }
 
 impl Stalled {
@@ -107,8 +106,6 @@ impl Stalled {
                     _ => {}
                 }
             }
-            let reads = ops.iter().filter(|op| matches!(op.op, FileOp::Read { .. }));
-            self.reads_max = self.reads_max.max(reads.count());
             let Some(StorageOp { id, op }) = ops.pop_front() else {
                 return;
             };
@@ -140,37 +137,55 @@ impl Stalled {
 }
 
 #[test]
-fn cold_fetches_take_turns_on_the_disk_and_get_whole_responses_as_file_ranges() {
-    let stalled = Stalled::after(&mut restarted(100_000), 11, &fetch_all());
-    assert_eq!(
-        stalled.reads_max, 2,
-        "an eighth of the budget, at 1 MiB each"
-    );
-    assert_eq!(stalled.unsent.len() as u64, CLIENTS);
-    for response in stalled.unsent.values() {
-        assert!(response.len() > TOPICS * 100_000);
-        assert!(response.memory() < 2000);
+fn unread_responses_are_whole_and_hold_no_records() {
+    for (record_bytes, cleanup_policy) in
+        [(3_000, "delete"), (100_000, "delete"), (900_000, "compact")]
+    {
+        let mut host = restarted_with(record_bytes, cleanup_policy);
+        let stalled = Stalled::after(&mut host, 11, &fetch_all());
+        assert_eq!(
+            (stalled.unsent.len() as u64, &stalled.evicted[..]),
+            (CLIENTS, &[][..])
+        );
+        for response in stalled.unsent.values() {
+            assert!(response.len() > TOPICS * record_bytes);
+            assert!(response.memory() < 2000);
+        }
+        assert_eq!(host.broker.client_bytes(), 0);
+        assert!(host.broker.fetch_read_bytes() < CLIENTS * TOPICS as u64 * 100);
     }
 }
 
 #[test]
-fn responses_of_copied_records_shrink_instead_of_evicting() {
-    let mut host = restarted(30_000);
-    for topic in 0..TOPICS {
-        host.produce(&format!("t{topic}"), 1, &[&"y".repeat(50_000)]);
+fn full_response_reads_nothing_of_the_remaining_partitions() {
+    let mut host = restarted(300_000);
+    let response = host.round_trip(11, &fetch_all().with_max_bytes(1 << 20));
+    let topics = response.responses.iter();
+    let served = topics.filter(|it| {
+        it.partitions[0]
+            .records
+            .as_ref()
+            .is_some_and(|it| !it.is_empty())
+    });
+    assert_eq!((served.count(), host.broker.fetch_read_bytes()), (3, 61));
+}
+
+#[test]
+fn fetch_that_waits_for_min_bytes_reads_nothing_meanwhile() {
+    let mut host = restarted(1_000);
+    let request = fetch_all()
+        .with_min_bytes(2_000_000)
+        .with_max_wait_ms(600_000);
+    let mut stalled = Stalled::after(&mut host, 11, &request);
+    // More batches than a log remembers, and for longer than it stays busy.
+    for round in 0..1_500 {
+        assert_eq!(host.produce("t0", 1, &["x"]).0, 0);
+        host.wait(if round % 100 == 0 { 3_000 } else { 0 });
     }
-    // Only the first batch fits, and so few bytes are copied.
-    let mut request = fetch_all();
-    for topic in &mut request.topics {
-        topic.partitions[0].partition_max_bytes = 30_100;
-    }
-    let stalled = Stalled::after(&mut host, 11, &request);
-    assert_eq!(stalled.unsent.len() as u64, CLIENTS);
-    assert!(stalled.unsent.values().all(|frame| frame.len() > 30_000));
-    assert!(
-        stalled.memory() > 0 && stalled.memory() < BUDGET / 2,
-        "{}",
-        stalled.memory()
+    stalled.settle(&mut host);
+    assert_eq!(
+        (stalled.unsent.len(), host.broker.fetch_read_bytes()),
+        (0, 0)
     );
 }
 
@@ -195,20 +210,30 @@ fn oldest_unread_responses_are_evicted_and_other_clients_are_served() {
     assert_eq!(host.round_trip(9, &request).topics.len(), 1000);
 }
 
+fn describe_all() -> DescribeConfigsRequestData {
+    let resource = |number| {
+        DescribeConfigsResource::default()
+            .with_resource_type(2)
+            .with_resource_name(format!("t{number}").into())
+            .with_configuration_keys(None)
+    };
+    DescribeConfigsRequestData::default()
+        .with_include_documentation(true)
+        .with_include_synonyms(true)
+        .with_resources((0..TOPICS).map(resource).collect())
+}
+
 #[test]
-fn slow_readers_of_large_copied_batches_take_turns_and_status_names_the_budget() {
-    let mut host = restarted_with(900_000, "compact");
-    let mut request = fetch_all().with_max_wait_ms(60_000);
-    request.topics.truncate(1);
-    let mut stalled = Stalled::after(&mut host, 11, &request);
-    assert_eq!(stalled.unsent.len(), 4);
+fn large_descriptions_wait_for_their_turn_and_status_names_the_budget() {
+    let mut host = restarted(10);
+    let mut stalled = Stalled::after(&mut host, 3, &describe_all());
+    assert!(stalled.unsent.len() < CLIENTS as usize);
 
     host.wait(11_000);
     let kinds = Vec::from_iter(host.broker.conditions().iter().map(|it| it.kind.name()));
     assert_eq!(kinds, ["budget_full"]);
 
     let read = stalled.read_all(&mut host);
-    assert!(read.iter().all(|(_, bytes)| *bytes > 900_000));
     assert!(
         read.iter().map(|(it, _)| *it).eq(100..100 + CLIENTS),
         "{read:?}"
@@ -218,34 +243,11 @@ fn slow_readers_of_large_copied_batches_take_turns_and_status_names_the_budget()
 }
 
 #[test]
-fn large_descriptions_wait_for_their_turn_instead_of_evicting() {
-    let mut host = restarted(10);
-    let resource = |number| {
-        DescribeConfigsResource::default()
-            .with_resource_type(2)
-            .with_resource_name(format!("t{number}").into())
-            .with_configuration_keys(None)
-    };
-    let request = DescribeConfigsRequestData::default()
-        .with_include_documentation(true)
-        .with_include_synonyms(true)
-        .with_resources((0..TOPICS).map(resource).collect());
-    let mut stalled = Stalled::after(&mut host, 3, &request);
-    assert!(stalled.unsent.len() < CLIENTS as usize);
-
-    let read = stalled.read_all(&mut host);
-    assert!(
-        read.iter().map(|(it, _)| *it).eq(100..100 + CLIENTS),
-        "{read:?}"
-    );
-}
-
-#[test]
 fn large_response_to_a_half_closed_connection_counts_until_it_has_left() {
-    let mut host = restarted_with(900_000, "compact");
-    let mut request = fetch_all();
-    request.topics.truncate(1);
-    let bytes = encode_request(11, 1, "test", &request).unwrap().slice(4..);
+    let mut host = restarted(10);
+    let bytes = encode_request(3, 1, "test", &describe_all())
+        .unwrap()
+        .slice(4..);
     let (connection, peer) = (ConnectionId(100), ([127, 0, 0, 1], 5000).into());
     let now = host.now;
     host.broker.call(now, Call::connected(connection, peer));
@@ -253,7 +255,7 @@ fn large_response_to_a_half_closed_connection_counts_until_it_has_left() {
     host.broker.call(now, Call::EndOfStream { connection });
     let mut stalled = Stalled::default();
     stalled.settle(&mut host);
-    assert!(stalled.memory() > 900_000 && host.broker.client_bytes() > 900_000);
+    assert!(stalled.memory() > 64 << 10 && host.broker.client_bytes() > 64 << 10);
 
     host.broker.call(now, Call::Sent { connection });
     assert!(matches!(
@@ -261,52 +263,4 @@ fn large_response_to_a_half_closed_connection_counts_until_it_has_left() {
         Some(Effect::Close { .. })
     ));
     assert_eq!(host.broker.client_bytes(), 0);
-}
-
-#[test]
-fn large_batch_behind_a_small_one_gets_its_turn() {
-    let mut host = restarted_with(900_000, "delete");
-    host.create("small");
-    host.produce("small", 1, &["x"]);
-    let budget = BUDGET.to_string();
-    let settings = [
-        ("seedlog.memory.budget.bytes", &*budget),
-        ("log.cleanup.policy", "compact"),
-    ];
-    let mut host = Host::start(host.stop(), 3, &settings);
-    let mut request = fetch_all().with_max_wait_ms(60_000);
-    request.topics.truncate(1);
-    for topic in ["t0", "small"] {
-        host.fetch(topic, 1);
-    }
-    let mut stalled = Stalled::after(&mut host, 11, &request);
-
-    // This client always names its partitions in the same order, and the first always has records.
-    let first = fetch_topic("small", request.topics[0].partitions.clone());
-    request.topics.insert(0, first);
-    let mut sizes = Vec::new();
-    while sizes.len() <= CLIENTS as usize && sizes.last() < Some(&900_000) {
-        let response = host.round_trip(11, &request);
-        let second = &response.responses[1].partitions[0];
-        sizes.push(second.records.as_ref().map_or(0, |it| it.len()));
-        let (connection, _) = stalled.unsent.pop_first().unwrap();
-        host.broker.call(host.now, Call::Sent { connection });
-        stalled.settle(&mut host);
-
-        // The others keep asking.
-        let bytes = encode_request(
-            11,
-            1,
-            "test",
-            &FetchRequestData {
-                topics: request.topics[1..].to_vec(),
-                ..request.clone()
-            },
-        );
-        let bytes = bytes.unwrap().slice(4..);
-        host.broker
-            .call(host.now, Call::Frame { connection, bytes });
-        stalled.settle(&mut host);
-    }
-    assert!(sizes[0] == 0 && sizes.last() > Some(&900_000), "{sizes:?}");
 }

@@ -9,7 +9,7 @@ use crate::{
     capacity::Capacity,
     coordinator::shard::Shard,
     ids::Offset,
-    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    log::{FetchSlice, ReadError, ReadForm, ReadId, ReadOutcome, ReadRequest},
     planted::{Planted, PlantedSet},
     storage::Part,
     time::Instant,
@@ -120,8 +120,7 @@ impl Loader {
             max_bytes: replica.config.load_buffer_bytes.min(turn_bytes),
             min_one_batch: true,
             limit: replica.partition().log().written_end(),
-            // With nothing settled, the log returns bytes and never a file range.
-            settled: 0,
+            form: ReadForm::Bytes,
             id: ReadId(replica.load),
         };
         match replica.replicas.read(
@@ -150,7 +149,7 @@ impl Loader {
         for part in &slice.parts {
             match part {
                 Part::Bytes(part) => bytes.extend_from_slice(part),
-                Part::File(_) => unreachable!("unsettled records are returned as bytes"),
+                Part::File(_) | Part::Downloaded(_) => unreachable!("the read asked for bytes"),
             }
         }
         self.replay_batches(shard, &bytes)?;

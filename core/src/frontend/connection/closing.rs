@@ -118,10 +118,4 @@ impl Connections {
         state.is_some_and(|it| it.stream == Stream::Ended && it.frames() == 0)
             && !self.backpressured.contains(&connection)
     }
-
-    /// Returns whether responses are still sent on a connection.
-    pub(in crate::frontend) fn takes_responses(&self, connection: ConnectionId) -> bool {
-        let state = self.connections.get(&connection);
-        state.is_some_and(|it| !it.is_gone())
-    }
 }

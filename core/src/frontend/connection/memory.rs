@@ -9,12 +9,7 @@ use super::LARGE_BYTES;
 use crate::{
     frontend::response_queue::ResponseQueue,
     ids::{ConnectionId, NodeId},
-    time::Instant,
 };
-
-/// A connection that holds its memory through a whole period of this length has stalled.
-const STALL_MS: u64 = 1_000;
-const PROBATION_RESPONSES: u8 = 16;
 
 /// Whose share a connection uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,8 +26,6 @@ pub(super) struct Pinned {
     class: Class,
     /// Its position among the large holders.
     rank: Option<u64>,
-    /// The large responses that must drain in time before a stall is forgiven.
-    probation: u8,
 }
 
 impl Pinned {
@@ -48,11 +41,6 @@ struct Share {
     /// By rank, which is by age.
     holders: BTreeMap<u64, (ConnectionId, usize)>,
     next_rank: u64,
-    /// The holders below this rank have stalled.
-    stalled_below: u64,
-    stalled_bytes: usize,
-    /// The start of the period, and the next rank then.
-    period: (Instant, u64),
 }
 
 impl Share {
@@ -60,9 +48,6 @@ impl Share {
         bytes: 0,
         holders: BTreeMap::new(),
         next_rank: 0,
-        stalled_below: 0,
-        stalled_bytes: 0,
-        period: (Instant::ORIGIN, 0),
     };
 
     /// Returns what the connection held before.
@@ -83,21 +68,7 @@ impl Share {
         };
         let before = before.map_or(0, |(_, bytes)| bytes);
         self.bytes = self.bytes - before + bytes;
-        if rank < self.stalled_below {
-            self.stalled_bytes = self.stalled_bytes - before + bytes;
-            pinned.probation = PROBATION_RESPONSES;
-        } else if bytes == 0 {
-            pinned.probation = pinned.probation.saturating_sub(1);
-        }
         before
-    }
-
-    fn age(&mut self, now: Instant) {
-        if self.period.0.plus_millis(STALL_MS) <= now {
-            self.stalled_below = std::mem::replace(&mut self.period, (now, self.next_rank)).1;
-            let stalled = self.holders.range(..self.stalled_below);
-            self.stalled_bytes = stalled.map(|(_, (_, bytes))| bytes).sum();
-        }
     }
 
     /// Admitted responses take at most half of the limit from the others. A sole holder stays, so that any one response can be
@@ -167,26 +138,6 @@ impl PinnedMemory {
 
     pub(super) const fn client_bytes(&self) -> usize {
         self.clients.bytes
-    }
-
-    /// Returns how many bytes one more Fetch response may copy. Responses shrink long before any has to wait, but not for the
-    /// sake of stalled connections.
-    pub(super) fn fetch_allowance(&mut self, pinned: &Pinned, now: Instant) -> usize {
-        let half = self.limit / 2;
-        if matches!(pinned.class, Class::Follower(_)) {
-            return (half.saturating_sub(self.followers.bytes) / 2).max(half / 8);
-        }
-        self.clients.age(now);
-        if pinned.probation > 0 {
-            return self.unpinned() / 3;
-        }
-        let moving = self.clients.bytes - self.clients.stalled_bytes;
-        (self.unpinned() / 3).max((half.saturating_sub(moving) / 3).min(half / 8))
-    }
-
-    /// Returns what clients may pin before their responses are down to one partition.
-    pub(super) const fn unpinned(&self) -> usize {
-        (self.limit / 2).saturating_sub(self.clients.bytes)
     }
 
     pub(super) const fn limit(&self) -> usize {

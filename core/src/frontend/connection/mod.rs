@@ -262,9 +262,9 @@ impl Connections {
             if let Some(Some(frame)) = done.response
                 && !state.is_gone()
             {
-                let memory = frame.memory();
-                state.unsent_bytes += memory;
-                if memory >= LARGE_BYTES {
+                state.unsent_bytes += frame.memory();
+                // Downloads count too: a client that sends fetches and reads nothing must not fill the disk with them.
+                if frame.loaded_len() >= LARGE_BYTES {
                     self.backpressured.insert(connection);
                 }
                 outputs.push_back(Effect::Send { connection, frame });

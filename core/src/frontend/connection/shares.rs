@@ -2,18 +2,13 @@
 
 use std::collections::VecDeque;
 
-use super::{
-    Connections,
-    memory::{Class, Pinned},
-};
+use super::{Connections, memory::Class};
 use crate::{
     effect::Effect,
     event::Event,
     frontend::response_queue::ResponseQueue,
     ids::{ConnectionId, NodeId},
-    planted::Planted,
     request::RequestToken,
-    time::Instant,
 };
 
 impl Connections {
@@ -69,19 +64,9 @@ impl Connections {
         self.memory.limit()
     }
 
-    /// Returns how many bytes of records one more response may hold in memory.
-    pub(in crate::frontend) fn fetch_allowance(
-        &mut self,
-        connection: ConnectionId,
-        now: Instant,
-    ) -> usize {
-        if self.planted.has(Planted::FOLLOWERS_SHARE_MEMORY) {
-            return self.memory.unpinned() / 3;
-        }
-        match self.connections.get(&connection) {
-            Some(state) => self.memory.fetch_allowance(&state.pinned, now),
-            None => self.memory.fetch_allowance(&Pinned::default(), now),
-        }
+    /// Returns the size from which a response takes no more records from the tail caches or the object store.
+    pub(in crate::frontend) const fn record_bytes_max(&self) -> usize {
+        self.memory.limit() / 16
     }
 
     /// Returns the size of the Produce requests that are in memory.

@@ -213,33 +213,15 @@ fn full_budget_pauses_the_largest_producers_and_not_a_modest_one() {
 }
 
 #[test]
-fn stalled_clients_shrink_no_response_of_a_follower_and_soon_none_of_other_clients() {
-    let (mut connections, mut outputs) = (
-        Connections::within(MemoryBudget::DEFAULT, PlantedSet::NONE),
-        VecDeque::new(),
-    );
-    let (follower, other) = (ConnectionId(2), ConnectionId(3));
-    for connection in [A, follower, other] {
-        connections.on_connected(connection, 0, HOST);
-    }
-    connections.set_follower(follower, NodeId(2));
-    connections.enqueue(A, Bytes::from_static(FETCH).into(), &mut outputs);
-    let (token, _) = connections.dequeue(A).unwrap();
-    connections.complete(
-        token,
-        Some(Frame::Whole(vec![0; 32 << 20].into())),
-        &mut outputs,
-    );
-    let mut mebibytes = |second: u64| {
-        let now = Instant::ORIGIN.plus_millis(second * 1_000);
-        [follower, other].map(|it| connections.fetch_allowance(it, now) >> 20)
-    };
-    assert_eq!([1, 2].map(&mut mebibytes), [[16, 0], [16, 4]]);
-    connections.set_follower(other, NodeId(2));
+fn each_broker_has_one_connection_as_a_follower() {
+    let (mut connections, _) = connected();
+    let later = ConnectionId(3);
+    connections.on_connected(later, 0, HOST);
+    connections.set_follower(A, NodeId(2));
+    connections.set_follower(later, NodeId(2));
     assert_eq!(
-        connections.follower(follower),
-        None,
-        "one connection per broker"
+        [A, later].map(|it| connections.follower(it)),
+        [None, Some(NodeId(2))]
     );
 }
 

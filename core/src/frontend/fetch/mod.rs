@@ -1,10 +1,11 @@
-//! Fetch: reads each partition up to the offset that the reader may see, or long-polls until there is enough data.
+//! Fetch: locates each partition's batches up to the offset that the reader may see, or long-polls until there are enough.
 //!
 //! A request runs in rounds: on arrival, and again when one of its partitions has new records or a new leader, or its wait
 //! expires. Each round reads the due partitions of its session (KIP-227), or all that it names. A follower's position is recorded
 //! only in the first round, since a parked request is no new evidence of its progress.
+//!
+//! A round reads no records of a local log: the response has [file ranges](crate::storage::RangeReader).
 
-mod disk_reads;
 mod empty_batches;
 mod end;
 mod fetching;
@@ -16,8 +17,7 @@ mod respond;
 mod throttling;
 
 use self::{
-    disk_reads::DiskRead,
-    fetching::{Fetching, Progress, Room, Sender, Turn},
+    fetching::{Fetching, Progress, Sender},
     key::{Key, TopicKey},
     partition_fetch::PartitionFetch,
 };
@@ -25,13 +25,11 @@ pub(super) use self::{key::is_by_id, parked::ParkedFetches};
 use super::{
     Call, Frontend, RequestContext, Services, delete_records,
     quotas::{self, Quota},
-    response_queue::{SMALL_BYTES, Waiter},
 };
 use crate::{
     acl::{CLUSTER, Operation, Resource},
-    capacity::Capacity,
     controller::image::QuotaKey,
-    ids::{ConnectionId, NodeId},
+    ids::NodeId,
     log::{FetchSlice, ReadError, ReadId},
     planted::Planted,
     protocol::{ErrorCode, FetchPartition, FetchRequest, FetchResponse, encode_fetch_response},
@@ -73,16 +71,17 @@ pub(super) fn execute(
     };
     let connection = call.token.connection;
     let may_wait = !frontend.connections.is_paused(connection);
-    let mut wait =
-        (frontend.responses).wait_ms(connection, now, request.max_wait_ms) * u64::from(may_wait);
+    let mut wait = u64::try_from(request.max_wait_ms).unwrap_or(0) * u64::from(may_wait);
     if request.replica_id >= 0 {
         wait = wait.min(frontend.fetches.follower_wait_ms_max(now));
     }
     let deadline = now.plus_millis(wait);
+    let mut sender = Sender::new(call, request, frontend.fetches.response_bytes_max);
+    sender.memory_bytes_max = frontend.connections.record_bytes_max();
     if let Some(node) = follower(frontend, services, call, client, request) {
         (services.partitions.stragglers()).on_request(node, now, deadline);
+        sender.is_broker = true;
     }
-    let mut sender = Sender::new(call, request, frontend.fetches.response_bytes_max);
     sender.subject.clone_from(&client.subject);
     if sender.follower().is_none()
         && let Some(quota) = Quota::of(services.cluster.image(), client, QuotaKey::FETCH)
@@ -165,69 +164,24 @@ pub(super) fn reject(
         ..FetchResponse::default()
     };
     match encode_fetch_response(call.version, call.correlation_id, &response) {
-        Ok(frame) => respond::send(frontend, services, call, frame, Vec::new()),
+        Ok(frame) => frontend.send_records(services, call, frame, Vec::new()),
         Err(error) => frontend.close(services.outputs, call.token, error.to_string()),
     }
 }
 
 /// Reads partitions until the response is complete, a disk read is needed, or the request is parked.
 fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fetching: Fetching) {
-    let (connection, now) = (fetching.call.token.connection, services.now.instant);
-    let follower =
-        (fetching.sender.follower()).and_then(|_| frontend.connections.follower(connection));
-    frontend.responses.stop_waiting(connection);
-    let allowance = frontend.connections.fetch_allowance(connection, now);
+    let connection = fetching.call.token.connection;
+    let listener =
+        (fetching.sender.wants_near_replica()).then(|| frontend.listener_name(connection));
     while !fetching.is_read() {
-        let listener = fetching
-            .sender
-            .wants_near_replica()
-            .then(|| frontend.listener_name(fetching.call.token.connection));
-        let read = frontend.fetches.new_read();
-        let room = room(frontend, &fetching, follower.is_some(), allowance);
         let throttle = &mut frontend.fetches.throttle;
-        match fetching.read_partition(services, read, listener.as_deref(), room, throttle) {
+        match fetching.read_partition(services, ReadId(id), listener.as_deref(), throttle) {
             Progress::Done => fetching.next_partition(services.now.instant, throttle),
-            Progress::Reading(buffer_bytes) => {
-                // Followers that catch up would take all the memory for as long as that lasts.
-                let counted = usize::from(follower.is_none());
-                let running = DiskRead {
-                    fetch: id,
-                    bytes: counted * (fetching.memory + buffer_bytes),
-                    response_bytes: counted * fetching.reservation(buffer_bytes),
-                };
-                frontend.responses.reserve(running.response_bytes);
-                return frontend.fetches.read(read, running, fetching);
-            }
-            Progress::NoMemory => {
-                Capacity::ReadMemory.mark_full(services.planted);
-                return frontend.fetches.enqueue(id, fetching);
-            }
+            Progress::Reading => return frontend.fetches.put(id, fetching),
         }
     }
-    end_round(frontend, services, id, fetching, follower);
-}
-
-/// Each follower has one read at a time, and its responses have a share of their own.
-fn room(frontend: &Frontend, fetching: &Fetching, is_follower: bool, allowance: usize) -> Room {
-    let (connection, responses) = (fetching.call.token.connection, &frontend.responses);
-    let for_disk_read = is_follower || frontend.fetches.disk_reads.has_room();
-    if is_follower || responses.has_turn(connection) {
-        // A turn never gives less than none would.
-        let least = if is_follower { 0 } else { SMALL_BYTES / 2 };
-        return Room {
-            response_bytes: allowance.max(least),
-            for_disk_read,
-            turn: Turn::Any,
-        };
-    }
-    let next = fetching.next_read();
-    let is_large = next.is_some_and(|(slot, at)| responses.is_large_batch(connection, slot, at));
-    Room {
-        // The last read may add as much as a small response has.
-        response_bytes: SMALL_BYTES / 2,
-        for_disk_read,
-        turn: if is_large { Turn::Nothing } else { Turn::Small },
-    }
+    end_round(frontend, services, id, fetching);
 }
 
 /// Responds, starts another round, or parks the request.
@@ -236,24 +190,10 @@ fn end_round(
     services: &mut Services<'_>,
     id: u64,
     mut fetching: Fetching,
-    follower: Option<NodeId>,
 ) {
     let (connection, now) = (fetching.call.token.connection, services.now.instant);
-    if fetching.usage.is_shrunk {
-        frontend.responses.on_shrunk(now);
-    }
-    for &(slot, offset) in &fetching.usage.large_batches {
-        frontend.responses.join(connection, now);
-        frontend.responses.add_large_batch(connection, slot, offset);
-    }
-    let needs_turn = !fetching.usage.large_batches.is_empty();
-
     let is_first_round = !fetching.first_round_is_over();
-    if is_first_round
-        && !frontend
-            .connections
-            .is_paused(fetching.call.token.connection)
-    {
+    if is_first_round && !frontend.connections.is_paused(connection) {
         fetching.await_downloads(services);
     }
     if fetching.sender.follower().is_some() && is_first_round {
@@ -267,36 +207,21 @@ fn end_round(
     }
 
     if fetching.is_enough(services.reads_near) {
-        // A place is kept until it has brought records: a download may have to come between.
-        let is_served =
-            fetching.memory > SMALL_BYTES * 3 / 2 || (!needs_turn && fetching.has_records());
-        if follower.is_none() && is_served {
-            frontend.on_records_sent(connection, fetching.memory);
-        }
+        fetching.drop_stale_records(services);
         return respond::respond(frontend, services, fetching);
     }
     if fetching.is_outdated(services, &frontend.fetches.sessions) {
         fetching.start_over(services, &frontend.fetches.sessions);
         return advance(frontend, services, id, fetching);
     }
-    if let Some(node) = follower {
+    if let Some(node) = fetching
+        .sender
+        .follower()
+        .and_then(|_| frontend.connections.follower(connection))
+    {
         services.partitions.stragglers().on_parked(node, now);
     }
-    if needs_turn {
-        frontend.responses.wait(connection, Waiter::Fetch);
-    }
     frontend.fetches.park(id, fetching);
-}
-
-/// Runs another round of a request that waits for memory for its response.
-pub(super) fn on_turn(
-    frontend: &mut Frontend,
-    services: &mut Services<'_>,
-    connection: ConnectionId,
-) {
-    if let Some(id) = frontend.fetches.parked_on(connection) {
-        again(frontend, services, id, false);
-    }
 }
 
 pub(super) fn on_read(
@@ -305,18 +230,12 @@ pub(super) fn on_read(
     read: ReadId,
     result: Result<FetchSlice, ReadError>,
 ) {
-    let finished = frontend.fetches.disk_reads.finish(read);
-    (frontend.responses).release(finished.map_or(0, |it| it.response_bytes));
-    if let Some(DiskRead { fetch: id, .. }) = finished
-        && let Some(mut fetching) = frontend.fetches.take(id)
-    {
+    let ReadId(id) = read;
+    // Its connection may have closed.
+    if let Some(mut fetching) = frontend.fetches.take(id) {
         fetching.fill(services, result);
         fetching.has_waited = true;
         fetching.next_partition(services.now.instant, &mut frontend.fetches.throttle);
-        advance(frontend, services, id, fetching);
-    }
-    while let Some((id, mut fetching)) = frontend.fetches.take_admitted() {
-        fetching.has_waited = true;
         advance(frontend, services, id, fetching);
     }
 }

@@ -2,15 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    Fetching, Key, Services,
-    disk_reads::{DiskRead, DiskReads},
-};
+use super::{Fetching, Key, Services};
 use crate::{
-    capacity::Capacity,
-    config::{MemoryBudget, StaticConfig, broker_keys},
+    config::{StaticConfig, broker_keys},
     ids::ConnectionId,
-    log::ReadId,
     planted::PlantedSet,
     protocol::FetchPartition,
     replication::{ByteRateLimiter, FetchSessions, SlotId},
@@ -29,21 +24,18 @@ pub(in crate::frontend) struct ParkedFetches {
     by_connection: BTreeMap<ConnectionId, u64>,
     by_slot: BTreeMap<SlotId, BTreeSet<u64>>,
     by_session: BTreeMap<i32, u64>,
-    pub(super) disk_reads: DiskReads,
     pub(super) throttle: ByteRateLimiter,
     pub(super) response_bytes_max: usize,
     deadlines: BTreeSet<(Instant, u64)>,
     /// When this broker last took over a replicated partition.
     elected_at: Option<Instant>,
     next: u64,
-    next_read: u64,
 }
 
 impl ParkedFetches {
     pub(in crate::frontend) fn new(
         fixed: &StaticConfig,
         session_slots: usize,
-        memory: MemoryBudget,
         planted: PlantedSet,
     ) -> Self {
         let configured = fixed
@@ -58,12 +50,10 @@ impl ParkedFetches {
             by_connection: BTreeMap::new(),
             by_slot: BTreeMap::new(),
             by_session: BTreeMap::new(),
-            disk_reads: DiskReads::new(Capacity::ReadMemory.size_within(planted, memory.reads())),
             deadlines: BTreeSet::new(),
             throttle: ByteRateLimiter::NEW,
             elected_at: None,
             next: 0,
-            next_read: 0,
         }
     }
 
@@ -126,11 +116,6 @@ impl ParkedFetches {
         self.next
     }
 
-    pub(super) const fn new_read(&mut self) -> ReadId {
-        self.next_read += 1;
-        ReadId(self.next_read)
-    }
-
     /// Parks a request until there is more to read or its wait expires.
     pub(super) fn park(&mut self, id: u64, mut fetching: Fetching) {
         fetching.drop_records();
@@ -144,26 +129,8 @@ impl ParkedFetches {
         self.put(id, fetching);
     }
 
-    /// Holds a request until its disk read completes.
-    pub(super) fn read(&mut self, id: ReadId, read: DiskRead, fetching: Fetching) {
-        self.disk_reads.start(id, read);
-        self.put(read.fetch, fetching);
-    }
-
-    /// Queues a request until there is memory for its read.
-    pub(super) fn enqueue(&mut self, id: u64, fetching: Fetching) {
-        self.disk_reads
-            .enqueue(id, fetching.sender.follower().is_some());
-        self.put(id, fetching);
-    }
-
-    /// Takes the queued request that may read now.
-    pub(super) fn take_admitted(&mut self) -> Option<(u64, Fetching)> {
-        let id = self.disk_reads.admitted()?;
-        Some((id, self.take(id).expect("a queued fetch is stored")))
-    }
-
-    fn put(&mut self, id: u64, fetching: Fetching) {
+    /// Holds a request, as during a disk read. That read has the id of its request.
+    pub(super) fn put(&mut self, id: u64, fetching: Fetching) {
         self.by_connection
             .insert(fetching.call.token.connection, id);
         self.fetches.insert(id, fetching);
@@ -176,7 +143,7 @@ impl ParkedFetches {
     /// Returns whether a parked request needs a new round, now that one of its partitions has more.
     pub(super) fn would_be_enough(
         &mut self,
-        services: &mut Services<'_>,
+        services: &Services<'_>,
         id: u64,
         slot: SlotId,
         keys: &[Key],
@@ -190,8 +157,6 @@ impl ParkedFetches {
         let fetching = self.fetches.remove(&id)?;
         self.by_connection.remove(&fetching.call.token.connection);
         let was_parked = self.deadlines.remove(&(fetching.deadline, id));
-        self.disk_reads
-            .dequeue(id, fetching.sender.follower().is_some());
         // A request comes here once per disk read, so it must not visit all its partitions.
         if !was_parked {
             return Some(fetching);
@@ -210,16 +175,6 @@ impl ParkedFetches {
             self.by_session.remove(&session);
         }
         Some(fetching)
-    }
-
-    /// Returns a connection's request if that is in a long poll.
-    pub(super) fn parked_on(&self, connection: ConnectionId) -> Option<u64> {
-        let id = *self.by_connection.get(&connection)?;
-        (self.deadlines.contains(&(self.fetches[&id].deadline, id))).then_some(id)
-    }
-
-    pub(in crate::frontend) const fn disk_read_bytes(&self) -> usize {
-        self.disk_reads.reserved()
     }
 
     /// Returns whether any request or session reads any partition.

@@ -28,6 +28,8 @@ pub(super) struct PartitionFetch {
     pub(super) padding: usize,
     /// Where the next read starts: the fetch offset, or past the empty batches there.
     pub(super) position: i64,
+    /// The offset after the batches that `bytes` counts.
+    pub(super) counted_end: i64,
     /// The last read found only empty batches, and another one follows.
     pub(super) reads_on: bool,
     pub(super) hides_empty_batches: bool,
@@ -50,6 +52,7 @@ impl PartitionFetch {
             key,
             slot,
             position: wanted.fetch_offset,
+            counted_end: wanted.fetch_offset,
             wanted,
             parts: Vec::new(),
             bytes: 0,

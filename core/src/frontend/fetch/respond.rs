@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use super::{Fetching, PartitionFetch, end};
 use crate::{
-    frontend::{Call, Frontend, Services, quotas},
+    frontend::{Frontend, Services, quotas},
     ids::NodeId,
     protocol::{
-        ErrorCode, FetchFrame, FetchPartitionResponse, FetchRecords, FetchResponse,
-        FetchTopicResponse, FramePart, LeaderIdAndEpoch, SmallArray, encode_fetch_response,
+        ErrorCode, FetchPartitionResponse, FetchRecords, FetchResponse, FetchTopicResponse,
+        LeaderIdAndEpoch, SmallArray, encode_fetch_response,
     },
     replication::FetchContext,
-    storage::{Frame, Part},
+    storage::Part,
 };
 
 /// From this version a response names the current leader (KIP-951).
@@ -73,7 +73,7 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
     let (topics, slices) = by_topic(entries);
     response.topics = topics.into();
     match encode_fetch_response(call.version, call.correlation_id, &response) {
-        Ok(frame) => send(frontend, services, call, frame, slices),
+        Ok(frame) => frontend.send_records(services, call, frame, slices),
         Err(error) => frontend.close(services.outputs, call.token, error.to_string()),
     }
 }
@@ -131,25 +131,4 @@ fn finished(
     response.records = Some(FetchRecords { slot: number, len });
     slices.push(entry.parts);
     response
-}
-
-/// Sends an encoded response with the log slices spliced in.
-pub(super) fn send(
-    frontend: &mut Frontend,
-    services: &mut Services<'_>,
-    call: Call,
-    frame: FetchFrame,
-    mut slices: Vec<Vec<Part>>,
-) {
-    let mut parts = Vec::with_capacity(frame.parts.len() + slices.len());
-    for part in frame.parts {
-        match part {
-            FramePart::Head(bytes) => parts.push(Part::Bytes(bytes)),
-            FramePart::Records(records) => {
-                let at = usize::try_from(records.slot).unwrap_or(usize::MAX);
-                parts.append(slices.get_mut(at).unwrap_or(&mut Vec::new()));
-            }
-        }
-    }
-    frontend.send(services.outputs, call.token, Some(Frame::Parts(parts)));
 }

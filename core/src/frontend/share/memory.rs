@@ -1,27 +1,17 @@
-//! Bounds the disk reads of share fetches, and the records that wait for the share coordinator.
-//!
-//! A ShareFetch response is a copy of its records, so a large one also needs a [turn](crate::frontend::response_queue).
+//! Bounds the disk reads of share fetches, and the downloaded records that wait for the share coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{capacity::Capacity, ids::ConnectionId, planted::PlantedSet};
-
-/// A share partition's disk read.
-#[derive(Clone, Copy, Debug)]
-struct Read {
-    buffer_bytes: usize,
-    /// What it has reserved in the response queue.
-    reserved_bytes: usize,
-}
 
 #[derive(Debug)]
 pub(super) struct Memory {
     planted: PlantedSet,
     /// For the buffers of the reads, and again for the held records.
     limit: usize,
-    /// By share partition. An entry outlives its fetch, as the buffer does.
-    reading: BTreeMap<u64, Read>,
-    /// Of the records that wait for the share coordinator.
+    /// The size of each read's buffer, by share partition. An entry outlives its fetch, as the buffer does.
+    reading: BTreeMap<u64, usize>,
+    /// Of the downloaded records that wait for the share coordinator.
     held_bytes: usize,
     /// The share partitions of each connection's unsent responses, with their lock durations.
     unsent: BTreeMap<ConnectionId, BTreeMap<u64, u64>>,
@@ -30,7 +20,6 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    /// A stuck share coordinator leaves most of `response_bytes` to other clients.
     pub(super) const fn new(response_bytes: usize, planted: PlantedSet) -> Self {
         Self {
             planted,
@@ -43,33 +32,22 @@ impl Memory {
     }
 
     pub(super) fn may_read(&self) -> bool {
-        let buffers: usize = self.reading.values().map(|it| it.buffer_bytes).sum();
+        let buffers: usize = self.reading.values().sum();
         !Capacity::ShareDiskReads.is_full(self.planted, self.reading.len())
             && buffers < self.limit
             && self.held_bytes < self.limit
     }
 
-    pub(super) fn start_read(
-        &mut self,
-        partition: u64,
-        buffer_bytes: usize,
-        reserved_bytes: usize,
-    ) {
-        let read = Read {
-            buffer_bytes,
-            reserved_bytes,
-        };
-        let earlier = self.reading.insert(partition, read);
+    pub(super) fn start_read(&mut self, partition: u64, buffer_bytes: usize) {
+        let earlier = self.reading.insert(partition, buffer_bytes);
         assert!(
             earlier.is_none(),
             "a share partition has one read at a time"
         );
     }
 
-    /// Returns what the read had reserved.
-    pub(super) fn end_read(&mut self, partition: u64) -> usize {
-        let read = self.reading.remove(&partition);
-        read.map_or(0, |it| it.reserved_bytes)
+    pub(super) fn end_read(&mut self, partition: u64) {
+        self.reading.remove(&partition);
     }
 
     pub(super) const fn hold(&mut self, bytes: usize) {

@@ -3,7 +3,7 @@
 //! | module | job |
 //! | --- | --- |
 //! | `start` | validates a request, and applies its acknowledgements |
-//! | `search`, `reserving` | read records, and reserve the available ones |
+//! | `search`, `reserving` | read batch headers, and reserve the available records |
 //! | `memory`, `quarantine` | hold a search back: while too much is being read, and around the last delivery of a record |
 //! | `request` | collects the results, and builds the response |
 //! | `dead_letters` | writes the records that a group gives up on to its dead-letter topic |
@@ -38,7 +38,7 @@ pub(super) use self::{
     request::error_response,
     start::{acknowledge, fetch},
 };
-use super::{Services, response_queue::ResponseQueue};
+use super::Services;
 use crate::{
     config::{Layers, OverrideMap, StaticConfig, broker_keys},
     coordinator::StateOutcome,
@@ -170,7 +170,6 @@ impl ShareRequests {
     pub(super) fn on_read(
         &mut self,
         services: &mut Services<'_>,
-        responses: &mut ResponseQueue,
         read: ReadId,
         result: Result<FetchSlice, ReadError>,
     ) {
@@ -178,27 +177,15 @@ impl ShareRequests {
             return self.dead_letters.on_read(read, result);
         }
         let id = read.0 - SHARE_READS;
-        responses.release(self.memory.end_read(id));
+        self.memory.end_read(id);
         if let Some(fetch) = self
             .table
             .change(id)
             .and_then(|partition| partition.reader.take())
         {
-            self.step(services, responses, fetch, |search, cx| {
+            self.step(services, fetch, |search, cx| {
                 search.on_read(cx, Some(result))
             });
-        }
-    }
-
-    /// Runs another round of a fetch that waits for memory for its response.
-    pub(super) fn on_turn(
-        &mut self,
-        services: &mut Services<'_>,
-        responses: &mut ResponseQueue,
-        connection: ConnectionId,
-    ) {
-        if let Some(&id) = self.by_connection.get(&connection) {
-            self.step(services, responses, id, Search::run);
         }
     }
 
@@ -260,7 +247,6 @@ impl ShareRequests {
     fn step(
         &mut self,
         services: &mut Services<'_>,
-        responses: &mut ResponseQueue,
         id: u64,
         advance: impl FnOnce(&mut Search, &mut Context<'_, '_>) -> bool,
     ) {
@@ -273,15 +259,12 @@ impl ShareRequests {
             services,
             table: &mut self.table,
             memory: &mut self.memory,
-            responses,
-            connection: request.call.token.connection,
             results: &mut request.results,
             session: &request.session,
         };
         if let Some(search) = request.search.take_if(|search| advance(search, &mut cx)) {
             self.deadlines.remove(&(search.deadline(), id));
             search.end(&mut self.table, &mut self.memory, now);
-            responses.stop_waiting(request.call.token.connection);
         }
         if request.is_complete() {
             self.by_connection.remove(&request.call.token.connection);
@@ -290,31 +273,26 @@ impl ShareRequests {
     }
 
     /// Does one piece of work; returns whether there was any.
-    fn work(&mut self, services: &mut Services<'_>, responses: &mut ResponseQueue) -> bool {
+    fn work(&mut self, services: &mut Services<'_>) -> bool {
         if let Some((connection, by)) = self.closed.pop() {
-            self.disconnect(services, responses, connection, by);
+            self.disconnect(services, connection, by);
         } else if let Some(notice) = self.table.poll_notice() {
-            self.on_notice(services, responses, notice);
+            self.on_notice(services, notice);
         } else if let Some(id) = self.table.refresh(services) {
             self.dead_letters.on_change(&self.table, id);
-            self.wake(services, responses, id);
+            self.wake(services, id);
         } else if let Some(id) = self.memory.next_admitted() {
             self.memory.stop_waiting(id);
-            self.step(services, responses, id, Search::run);
+            self.step(services, id, Search::run);
         } else if let Some(id) = self.runnable.pop_front() {
-            self.step(services, responses, id, Search::run);
+            self.step(services, id, Search::run);
         } else {
             return self.dead_letters.work(services, &mut self.table);
         }
         true
     }
 
-    fn on_notice(
-        &mut self,
-        services: &mut Services<'_>,
-        responses: &mut ResponseQueue,
-        notice: Notice,
-    ) {
+    fn on_notice(&mut self, services: &mut Services<'_>, notice: Notice) {
         match notice {
             Notice::Written((id, wait), partition, result) => {
                 if let Some(request) = self.requests.get_mut(&id) {
@@ -322,7 +300,7 @@ impl ShareRequests {
                     // A member that learns of a failure at once can go to the new leader.
                     let ends_wait =
                         result.is_err() && request.search.as_ref().is_some_and(Search::is_waiting);
-                    self.step(services, responses, id, |_, _| ends_wait);
+                    self.step(services, id, |_, _| ends_wait);
                 }
             }
             Notice::Unloaded {
@@ -330,7 +308,7 @@ impl ShareRequests {
                 partition,
                 was_reading,
                 error,
-            } => self.step(services, responses, fetch, |search, cx| {
+            } => self.step(services, fetch, |search, cx| {
                 error.inspect(|error| cx.results.fail(partition, *error));
                 if was_reading {
                     search.on_read(cx, None)
@@ -342,7 +320,7 @@ impl ShareRequests {
     }
 
     /// Offers a share partition's records to its waiting fetches, the oldest first.
-    fn wake(&mut self, services: &mut Services<'_>, responses: &mut ResponseQueue, id: u64) {
+    fn wake(&mut self, services: &mut Services<'_>, id: u64) {
         let mut next = 0;
         while let Some(partition) = self.table.get(id)
             && let Some(&fetch) = partition.fetches.range(next..).next()
@@ -356,17 +334,11 @@ impl ShareRequests {
                 .is_some()
         {
             next = fetch + 1;
-            self.step(services, responses, fetch, Search::run);
+            self.step(services, fetch, Search::run);
         }
     }
 
-    fn disconnect(
-        &mut self,
-        services: &Services<'_>,
-        responses: &mut ResponseQueue,
-        connection: ConnectionId,
-        by: ClosedBy,
-    ) {
+    fn disconnect(&mut self, services: &Services<'_>, connection: ConnectionId, by: ClosedBy) {
         if let Some((id, mut request)) = self
             .by_connection
             .remove(&connection)
@@ -377,7 +349,7 @@ impl ShareRequests {
                 search.end(&mut self.table, &mut self.memory, services.now.instant);
             }
             request.session_id = None;
-            self.deliver(services, responses, id, &mut request);
+            self.deliver(services, id, &mut request);
         }
         while let Some(session) = self.sessions.first_of(connection) {
             if by == ClosedBy::Broker {
@@ -422,15 +394,8 @@ impl ShareRequests {
     }
 
     /// Locks the records of a response, or frees them if their write or their session has failed.
-    fn deliver(
-        &mut self,
-        services: &Services<'_>,
-        responses: &mut ResponseQueue,
-        id: u64,
-        request: &mut Request,
-    ) {
-        self.memory.free(request.results.record_bytes());
-        responses.release(request.results.record_bytes());
+    fn deliver(&mut self, services: &Services<'_>, id: u64, request: &mut Request) {
+        self.memory.free(request.results.downloaded_bytes());
         let SessionKey { group, member } = &request.session;
         let (connection, now) = (request.call.token.connection, services.now.instant);
         let settings = self.table.settings(services, group);
@@ -438,14 +403,16 @@ impl ShareRequests {
         let has_session = request.session_id.is_some()
             && request.session_id == self.sessions.id(&request.session);
         request.results.retain_deliveries(|delivery| {
-            let Some(window) = self
-                .table
-                .change(delivery.id)
-                .and_then(|partition| partition.window_mut())
-            else {
+            let Some(partition) = self.table.change(delivery.id) else {
                 return false;
             };
-            let is_sent = has_session && delivery.is_confirmed;
+            // A segment may have been deleted or replaced during the write.
+            let replica = services.partitions.get(partition.slot);
+            let is_readable = replica.is_some_and(|it| it.log().still_has(&delivery.records));
+            let Some(window) = partition.window_mut() else {
+                return false;
+            };
+            let is_sent = has_session && delivery.is_confirmed && is_readable;
             if is_sent {
                 window.lock(id, member, connection, settings.lock_expiry(now));
                 self.memory.queue(connection, delivery.id, lock_ms);

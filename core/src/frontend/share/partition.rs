@@ -16,8 +16,6 @@ use crate::{
 
 /// The most leader epochs that a read sends to the share coordinator.
 const EPOCHS_MAX: usize = 64;
-/// The assumed size of a record before the first read.
-const RECORD_BYTES: usize = 256;
 
 /// Why a request waits for a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,10 +55,6 @@ pub(super) struct SharePartition {
     pub(super) fetches: BTreeSet<u64>,
     /// The fetch whose disk read is in flight. Others would read the same records.
     pub(super) reader: Option<u64>,
-    /// The average size of a record in the last read.
-    pub(super) record_bytes: usize,
-    /// The size of the first batch in the last read.
-    pub(super) batch_bytes: usize,
     pub(super) used_at: Instant,
     pub(super) timer: Instant,
 }
@@ -83,8 +77,6 @@ impl SharePartition {
             writing: None,
             fetches: BTreeSet::new(),
             reader: None,
-            record_bytes: RECORD_BYTES,
-            batch_bytes: 0,
             used_at: now,
             timer: Instant::NEVER,
         }

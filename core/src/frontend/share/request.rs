@@ -14,6 +14,7 @@ use crate::{
         },
     },
     share::Acquired,
+    storage::Part,
 };
 
 pub(super) type Failure = (ErrorCode, Option<&'static str>);
@@ -23,7 +24,7 @@ pub(super) type Failure = (ErrorCode, Option<&'static str>);
 pub(super) struct Delivery {
     /// The share partition.
     pub(super) id: u64,
-    pub(super) records: Vec<u8>,
+    pub(super) records: Vec<Part>,
     pub(super) acquired: Vec<Acquired>,
     /// No write for it has failed.
     pub(super) is_confirmed: bool,
@@ -112,12 +113,31 @@ impl Results {
         }
     }
 
+    fn parts(&self) -> impl Iterator<Item = &Part> {
+        let deliveries = self.partitions.values().flat_map(|it| &it.delivery);
+        deliveries.flat_map(|delivery| &delivery.records)
+    }
+
     pub(super) fn record_bytes(&self) -> usize {
-        let deliveries = self
-            .partitions
-            .values()
-            .filter_map(|result| result.delivery.as_ref());
-        deliveries.map(|delivery| delivery.records.len()).sum()
+        self.parts().map(Part::len).sum()
+    }
+
+    pub(super) fn downloaded_bytes(&self) -> usize {
+        self.parts()
+            .filter_map(Part::bytes)
+            .map(|it| it.len())
+            .sum()
+    }
+
+    /// Takes the records of each partition that has any, in the order of the partitions.
+    pub(super) fn take_records(&mut self) -> (Vec<TopicIdPartition>, Vec<Vec<Part>>) {
+        let records = self.partitions.iter_mut().filter_map(|(name, result)| {
+            Some((
+                *name,
+                std::mem::take(&mut result.delivery.as_mut()?.records),
+            ))
+        });
+        records.unzip()
     }
 }
 
@@ -160,6 +180,7 @@ impl Request {
         self.search.is_none() && self.results.writes == 0
     }
 
+    /// Builds the response without its records.
     pub(super) fn into_response(
         self,
         services: &Services<'_>,
@@ -245,10 +266,7 @@ fn partition_data(partition_index: i32, result: PartitionResult) -> fetched::Par
         .unwrap_or(ErrorCode::None);
     let (acknowledge_error, acknowledge_message) =
         result.acknowledge_error.unwrap_or((ErrorCode::None, None));
-    let (records, acquired) = result
-        .delivery
-        .map(|it| (it.records, it.acquired))
-        .unwrap_or_default();
+    let acquired = result.delivery.map(|it| it.acquired).unwrap_or_default();
     let acquired = acquired
         .into_iter()
         .map(|(offsets, delivery_count)| fetched::AcquiredRecords {
@@ -264,7 +282,6 @@ fn partition_data(partition_index: i32, result: PartitionResult) -> fetched::Par
             .then(|| KafkaString::from_static(NO_STATE)),
         acknowledge_error_code: acknowledge_error.code(),
         acknowledge_error_message: acknowledge_message.map(KafkaString::from_static),
-        records: Some(records.into()),
         acquired_records: acquired.collect(),
         ..Default::default()
     }

@@ -1,28 +1,35 @@
-//! Reserves the available records of the batches that a search has read.
+//! Reserves the available records of the batches that a search has found.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use super::search::Visit;
 use crate::{
     batch::{BatchHeader, BatchIter},
     ids::Offset,
-    log::AbortedTxn,
+    log::{AbortedTxn, FetchSlice},
     share::{ShareSettings, Window},
+    storage::Part,
 };
 
-/// Reserves the available records of the batches in `bytes`, and returns the batches that have any.
-pub(super) fn reserve<'a>(
+/// Reserves the available records of a slice's batches, and returns the runs of batches that have any.
+pub(super) fn reserve(
     window: &mut Window,
-    bytes: &'a [u8],
+    slice: &FetchSlice,
     visit: &mut Visit,
     aborted: &Aborted,
     settings: &ShareSettings,
-) -> Vec<&'a [u8]> {
-    let mut batches = Vec::new();
+) -> Vec<Part> {
+    let downloaded = slice.parts.first().and_then(Part::bytes);
+    let downloaded = BatchIter::new(downloaded.map_or(&[], |it| &it[..]), 0).map_while(Result::ok);
+    let listed =
+        (slice.headers.iter()).map(|it| BatchHeader::read(it).expect("the log has parsed it"));
+
+    let mut runs: Vec<(Range<usize>, Range<Offset>)> = Vec::new();
+    let mut bytes = 0..0;
     // Records below the read may have become available meanwhile. They are no gap.
     visit.from = visit.read.0;
-    for batch in BatchIter::new(bytes, 0).map_while(Result::ok) {
-        let header = batch.header();
+    for header in listed.chain(downloaded.map(|batch| batch.header())) {
+        bytes = bytes.end..bytes.end + header.total_size();
         let next = window
             .next_available(visit.from, settings)
             .filter(|_| !visit.claim.is_full());
@@ -39,12 +46,19 @@ pub(super) fn reserve<'a>(
                 &mut visit.claim,
                 settings,
             ) {
-                batches.push(batch.bytes());
+                match runs.last_mut() {
+                    Some(run) if run.0.end == bytes.start => {
+                        (run.0.end, run.1.end) = (bytes.end, end)
+                    }
+                    _ => runs.push((bytes.clone(), header.base_offset()..end)),
+                }
             }
         }
         visit.from = end;
     }
-    batches
+    let runs = runs.into_iter();
+    runs.map(|(bytes, offsets)| slice.select(bytes, offsets))
+        .collect()
 }
 
 /// The first offsets of the aborted transactions that a group skips, by producer and marker offset.

@@ -1,25 +1,22 @@
 //! The fetching part of a ShareFetch: reads the session's partitions in rounds, and reserves their available records.
 
-use std::borrow::Cow;
-
 use super::{
     memory::Memory,
     partition::Wait,
     quarantine::Access,
-    request::{Delivery, Results},
+    request::Results,
     reserving::{Aborted, reserve},
     sessions::SessionKey,
     table::Table,
 };
 use crate::{
-    batch::BatchIter,
-    frontend::{
-        Services,
-        response_queue::{ResponseQueue, SMALL_BYTES, Waiter},
-    },
+    frontend::Services,
     id_ranges::SHARE_READS,
-    ids::{ConnectionId, Epoch, Offset, TopicIdPartition},
-    log::{AbortedTxn, FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    ids::{Epoch, Offset, TopicIdPartition},
+    log::{
+        AbortedTxn, FetchSlice, Listing, Log, RangeOptions, ReadError, ReadForm, ReadId,
+        ReadOutcome, ReadRequest,
+    },
     protocol::ErrorCode,
     replication::{MISSING_BLOCKS_MAX, Partition, RemoteRead, SlotId, Tiers},
     share::{Claim, Isolation, ShareKey, ShareSettings},
@@ -27,16 +24,11 @@ use crate::{
     time::Instant,
 };
 
-/// A read is sized for the records that are wanted, within these bounds.
-const READ_BYTES: std::ops::RangeInclusive<usize> = 4 << 10..=1 << 20;
-
 /// The state that a search borrows for one step.
 pub(super) struct Context<'a, 'broker> {
     pub(super) services: &'a mut Services<'broker>,
     pub(super) table: &'a mut Table,
     pub(super) memory: &'a mut Memory,
-    pub(super) responses: &'a mut ResponseQueue,
-    pub(super) connection: ConnectionId,
     pub(super) results: &'a mut Results,
     pub(super) session: &'a SessionKey,
     pub(super) settings: ShareSettings,
@@ -71,8 +63,8 @@ pub(super) struct Visit {
     /// The most that the fetch provides here; `None` if it may take no record.
     isolation: Option<Isolation>,
     pub(super) claim: Claim,
-    /// How many bytes the last read may add to the response.
-    room: usize,
+    /// The last read only measured the batches, for `min_bytes`.
+    is_measuring: bool,
 }
 
 #[derive(Debug)]
@@ -153,7 +145,6 @@ impl Search {
             return false;
         }
         (self.next, self.missing_blocks) = (0, 0);
-        cx.responses.stop_waiting(cx.connection);
         self.access = if cx.table.has_quarantined(&cx.session.group) {
             let keys = self.targets.iter().map(|target| &target.key);
             Access::of(
@@ -238,7 +229,7 @@ impl Search {
             from: 0,
             read: (0, 0),
             isolation,
-            room: 0,
+            is_measuring: false,
             claim: Claim::new(self.fetch, max_records, is_exact, provided),
         }
     }
@@ -291,60 +282,33 @@ impl Search {
             cx.memory.wait(self.fetch);
             return None;
         }
-        visit.room = match (cx.responses.has_turn(cx.connection), self.has_records) {
-            (true, _) => usize::MAX,
-            (false, false) => SMALL_BYTES,
-            (false, true) => 0,
-        };
-        if visit.room <= partition.batch_bytes {
-            self.await_turn(cx);
-            return None;
-        }
 
-        let records = visit.claim.left().min(cx.settings.max_locks);
-        let wanted = usize::try_from(records)
-            .unwrap_or(0)
-            .saturating_mul(partition.record_bytes + partition.record_bytes / 4);
-        let max_bytes = wanted
-            .max(self.limits.min_bytes)
-            .clamp(*READ_BYTES.start(), *READ_BYTES.end())
-            .min(self.limits.max_bytes)
-            .min(visit.room);
+        let slot = partition.slot;
+        visit.is_measuring = self.limits.min_bytes > 1 && !self.has_records;
         let request = ReadRequest {
             offset: visit.read.0,
-            max_bytes: u32::try_from(max_bytes).expect("it was clamped"),
-            min_one_batch: true,
+            max_bytes: u32::try_from(self.limits.max_bytes).unwrap_or(u32::MAX),
+            // Only the first batch of a response may exceed its size.
+            min_one_batch: !self.has_records,
             limit: visit.read.1,
-            // With nothing settled, the log returns bytes and never a file range.
-            settled: 0,
+            form: ReadForm::Range(RangeOptions {
+                settled: replica.high_watermark(),
+                listing: (!visit.is_measuring)
+                    .then(|| listing(cx.services, slot, visit, &cx.settings)),
+                ..RangeOptions::default()
+            }),
             id: ReadId(SHARE_READS + id),
         };
         let (partitions, mut context) = cx.services.partitions();
-        let remote = RemoteRead::new(self.missing_blocks < MISSING_BLOCKS_MAX, visit.room);
-        let outcome = partitions.read_with(&mut context, partition.slot, request, remote)?;
+        let remote = RemoteRead::new(self.missing_blocks < MISSING_BLOCKS_MAX, usize::MAX);
+        let outcome = partitions.read_with(&mut context, slot, request, remote)?;
         if matches!(outcome, ReadOutcome::Pending) {
             partition.reader = Some(self.fetch);
-            let log = partitions.get(partition.slot).map(Partition::log);
-            let buffer_bytes = log.map_or(0, |log| log.read_buffer_bytes(&request));
-            let reserved = if visit.room > SMALL_BYTES {
-                buffer_bytes
-            } else {
-                0
-            };
-            cx.memory.start_read(id, buffer_bytes, reserved);
-            cx.responses.reserve(reserved);
+            let log = partitions.get(slot).map(Partition::log);
+            cx.memory
+                .start_read(id, log.map_or(0, |log| log.read_buffer_bytes(&request)));
         }
         Some(outcome)
-    }
-
-    /// A response that has records goes without the further ones.
-    fn await_turn(&self, cx: &mut Context<'_, '_>) {
-        let now = cx.services.now.instant;
-        if self.has_records {
-            return cx.responses.on_shrunk(now);
-        }
-        cx.responses.join(cx.connection, now);
-        cx.responses.wait(cx.connection, Waiter::ShareFetch);
     }
 
     /// Reserves records from a read; returns whether the visit goes on.
@@ -372,21 +336,18 @@ impl Search {
                 return false;
             }
         };
-        let is_too_small = !self.has_records
+        let is_too_small = visit.is_measuring
             && slice.size < self.limits.min_bytes
             && slice.next_offset >= visit.read.1;
-        // Only the first batch of a response may exceed its size.
-        let is_too_large = self.has_records && slice.size > self.limits.max_bytes;
-        if slice.size == 0 || is_too_small || is_too_large {
+        if slice.size == 0 || is_too_small {
             target.futile = Some((visit.read, slice.size));
             return false;
         }
-        let bytes = contiguous(&slice);
-        note_batch_size(cx, id, &bytes);
-        if bytes.len() > visit.room {
-            self.await_turn(cx);
-            return false;
+        if visit.is_measuring {
+            self.drop_min_bytes();
+            return true;
         }
+
         let Some(partition) = cx.table.change(id) else {
             return false;
         };
@@ -396,25 +357,21 @@ impl Search {
         else {
             return false;
         };
-        let records = usize::try_from(slice.next_offset - slice.base_offset).unwrap_or(1);
-        partition.record_bytes = slice.size.div_ceil(records.max(1));
         let aborted = Aborted::of(&aborted, &cx.settings);
         let window = partition
             .window_mut()
             .expect("only an active share partition is read");
-        let batches = reserve(window, &bytes, visit, &aborted, &cx.settings);
+        let batches = reserve(window, &slice, visit, &aborted, &cx.settings);
         window.normalize();
+        let is_downloaded = slice.headers.is_empty();
         let waiter = (!batches.is_empty()).then_some((self.fetch, Wait::Delivery));
         partition.write(waiter);
         if waiter.is_some() {
-            let size: usize = batches.iter().map(|batch| batch.len()).sum();
-            let delivery: &mut Delivery = cx.results.deliver(name, id);
-            delivery.records.reserve(size);
-            batches
-                .iter()
-                .for_each(|batch| delivery.records.extend_from_slice(batch));
-            cx.memory.hold(size);
-            cx.responses.reserve(size);
+            let size: usize = batches.iter().map(Part::len).sum();
+            if is_downloaded {
+                cx.memory.hold(size);
+            }
+            cx.results.deliver(name, id).records.extend(batches);
             self.limits.max_bytes = self.limits.max_bytes.saturating_sub(size);
             self.has_records = true;
         }
@@ -425,11 +382,21 @@ impl Search {
     }
 }
 
-/// The first batch is read whole. Its size tells later fetches whether to wait for a turn before they read.
-fn note_batch_size(cx: &mut Context<'_, '_>, id: u64, bytes: &[u8]) {
-    if let Some(partition) = cx.table.get_mut(id) {
-        let first = BatchIter::new(bytes, 0).next().and_then(Result::ok);
-        partition.batch_bytes = first.map_or(bytes.len(), |batch| batch.bytes().len());
+/// Asks for the headers of about as many records as the visit can take.
+fn listing(
+    services: &Services<'_>,
+    slot: SlotId,
+    visit: &Visit,
+    settings: &ShareSettings,
+) -> Listing {
+    let (from, limit) = visit.read;
+    let records = visit.claim.left().min(settings.max_locks);
+    let until = from.saturating_add(records).min(limit);
+    let log = services.partitions.get(slot).map(Partition::log);
+    let has_aborted = |log: &Log| log.aborted_transactions(from, until).next().is_some();
+    Listing {
+        until,
+        verifies_transactional: settings.is_read_committed && log.is_some_and(has_aborted),
     }
 }
 
@@ -441,18 +408,6 @@ fn fail_read(cx: &mut Context<'_, '_>, name: TopicIdPartition, id: u64, error: R
         ReadError::Offline | ReadError::Unreadable => {
             cx.results.fail(name, ErrorCode::KafkaStorageError)
         }
-    }
-}
-
-/// The tail cache may return a batch's header and records as separate parts.
-pub(super) fn contiguous(slice: &FetchSlice) -> Cow<'_, [u8]> {
-    let parts = slice.parts.iter().map(|part| match part {
-        Part::Bytes(bytes) => &bytes[..],
-        Part::File(_) => unreachable!("unsettled records are returned as bytes"),
-    });
-    match parts.collect::<Vec<&[u8]>>()[..] {
-        [only] => Cow::Borrowed(only),
-        ref parts => Cow::Owned(parts.concat()),
     }
 }
 

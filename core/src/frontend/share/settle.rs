@@ -1,8 +1,11 @@
 //! Runs the share fetches, and sends their responses.
 
 use crate::{
-    frontend::{Frontend, Services, response_queue::SMALL_BYTES},
+    frontend::{Call, Frontend, Services, quotas},
+    ids::TopicIdPartition,
+    protocol::{FetchRecords, KafkaUuid, ResponseBody, encode_share_fetch_response},
     share::{ShareKey, StateOp},
+    storage::Part,
 };
 
 impl Frontend {
@@ -11,19 +14,15 @@ impl Frontend {
         &mut self,
         services: &mut Services<'_>,
     ) -> Vec<(u64, ShareKey, StateOp)> {
-        while self.shares.work(services, &mut self.responses) || !self.shares.complete.is_empty() {
+        while self.shares.work(services) || !self.shares.complete.is_empty() {
             for (id, mut request) in std::mem::take(&mut self.shares.complete) {
                 let call = request.call;
                 if !self.connections.is_open(call.token.connection) {
                     request.session_id = None;
                 }
-                self.shares
-                    .deliver(services, &mut self.responses, id, &mut request);
+                self.shares.deliver(services, id, &mut request);
                 let record_bytes = request.results.record_bytes();
-                // A small response keeps the place that another partition's large batch needs.
-                if record_bytes >= SMALL_BYTES {
-                    self.on_records_sent(call.token.connection, record_bytes);
-                }
+                let records = request.results.take_records();
                 let throttle_ms = request.quota.map_or(0, |quota| {
                     self.throttle(services, call, quota, record_bytes)
                 });
@@ -38,12 +37,45 @@ impl Frontend {
                     lock_ms,
                     throttle_ms,
                 );
-                self.respond(services, call, response);
+                self.respond_to_share(services, call, response, records);
             }
         }
         while let Some(topic) = self.shares.dead_letters.poll_missing_topic() {
             self.create_own_topic(services, topic);
         }
         self.shares.table.take_ops(services)
+    }
+
+    fn respond_to_share(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        mut body: ResponseBody,
+        (partitions, records): (Vec<TopicIdPartition>, Vec<Vec<Part>>),
+    ) {
+        if !matches!(body, ResponseBody::ShareFetch(_)) {
+            return self.respond(services, call, body);
+        }
+        let has_request_quota = self.amend(services, call, &mut body);
+        let ResponseBody::ShareFetch(response) = body else {
+            unreachable!("an amendment keeps the API");
+        };
+
+        let gap = |topic: KafkaUuid, index: i32| {
+            let found = partitions.binary_search(&TopicIdPartition::new(topic.into(), index));
+            found.map_or_default(|at| FetchRecords {
+                slot: u32::try_from(at).expect("a request names fewer partitions"),
+                len: records[at].iter().map(Part::len).sum(),
+            })
+        };
+        match encode_share_fetch_response(call.version, call.correlation_id, &response, &gap) {
+            Ok(frame) => {
+                if has_request_quota {
+                    quotas::requests::charge_response(self, services, call, frame.len);
+                }
+                self.send_records(services, call, frame, records);
+            }
+            Err(error) => self.close(services.outputs, call.token, error.to_string()),
+        }
     }
 }

@@ -133,7 +133,7 @@ fn start_fetch(
         frontend.quotas.fetch_allowance(quota, now)
     });
     let may_wait = frontend.connections.is_open(call.token.connection) && !body.is_renew_ack;
-    let wait_ms = (frontend.responses).wait_ms(call.token.connection, now, body.max_wait_ms);
+    let wait_ms = u64::try_from(body.max_wait_ms).unwrap_or(0);
     let shares = &mut frontend.shares;
     if body.is_renew_ack
         && [

@@ -10,21 +10,22 @@ use crate::{
     event::OfflineReason,
     ids::Offset,
     log::{
-        Log, LogContext, LogEvent, LogState, LookupOutcome, LookupTarget, ReadError, ReadId,
-        ReadOutcome, ReadRequest, side_files::Failure,
+        FetchSlice, Log, LogContext, LogEvent, LogState, LookupOutcome, LookupTarget, ReadError,
+        ReadForm, ReadId, ReadOutcome, ReadRequest, side_files::Failure,
     },
-    storage::{Completion, OpResult},
-    time::Instant,
+    storage::{Completion, OpResult, Part},
 };
 
 impl Log {
     /// Reads whole batches from `request.offset` on, below `request.limit`.
     pub fn read(&mut self, cx: &mut LogContext<'_>, request: ReadRequest) -> ReadOutcome {
-        if let Some(outcome) = self.read_without_copy(cx.now.instant, &request) {
-            return outcome;
+        let checked = (self.check_readable())
+            .and_then(|()| request.check_range(self.segments(), self.durability()));
+        if let Err(error) = checked {
+            return ReadOutcome::Failed(error);
         }
         let request = request.limited_to(self.written_end());
-        if let Some(slice) = self.reader().tail_cache.read(&request) {
+        if let Some(slice) = self.read_in_memory(&request) {
             return ReadOutcome::Ready(slice);
         }
         self.run_reader(cx, |reader, src| {
@@ -34,36 +35,63 @@ impl Log {
         ReadOutcome::Pending
     }
 
-    /// Returns whether [`Self::read`] would start a disk read.
-    pub(crate) fn needs_disk(&self, now: Instant, request: &ReadRequest) -> bool {
-        self.read_without_copy(now, request).is_none()
-            && self.reader().tail_cache.find(request.offset).is_none()
+    fn read_in_memory(&self, request: &ReadRequest) -> Option<FetchSlice> {
+        let has_no_room = request.max_bytes == 0 && !request.min_one_batch;
+        if request.offset >= request.limit || has_no_room {
+            return Some(FetchSlice::empty(request.offset));
+        }
+        let reader = self.reader();
+        let ReadForm::Range(options) = request.form else {
+            return reader.tail_cache.read(request);
+        };
+        let cached = options
+            .takes_cached
+            .then(|| reader.tail_cache.read(request));
+        (cached.flatten())
+            .or_else(|| reader.plan_in_tail(&self.walker(), self.owner(), request, options))
+    }
+
+    /// Returns the size and the end of the batches that a read would return; `None` unless they are among the newest.
+    pub(crate) fn measure(&self, request: &ReadRequest) -> Option<(usize, Offset)> {
+        let ReadRequest {
+            offset,
+            limit,
+            max_bytes,
+            min_one_batch,
+            ..
+        } = request.limited_to(self.written_end());
+        if offset >= limit {
+            return Some((0, offset));
+        }
+        let span = (self.reader().tail_index).find(offset, limit, max_bytes, min_one_batch)?;
+        Some((span.size as usize, span.next))
+    }
+
+    /// Returns whether the parts of an earlier read can still be sent.
+    pub(crate) fn still_has(&self, parts: &[Part]) -> bool {
+        parts.iter().all(|part| self.walker().still_has(part))
+    }
+
+    /// Reads a batch that a driver could not send. The log goes offline only if that fails too.
+    pub(crate) fn recheck(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
+        if self.is_open() && !self.reader().is_verifying() {
+            let offset = offset.max(self.start());
+            self.run_reader(cx, |reader, src| reader.verify(src, offset));
+        }
     }
 
     /// Estimates the buffer of a disk read. The first batch is read whole, and before any read only the topic's limit bounds it.
     pub(crate) fn read_buffer_bytes(&self, request: &ReadRequest) -> usize {
+        if let ReadForm::Range(options) = request.form
+            && options.listing.is_none_or(|it| !it.verifies_transactional)
+        {
+            return Capacity::HeaderReadBytes.default_size();
+        }
         let batch_bytes = (self.reader().largest_batch).unwrap_or(self.config().max_message_bytes);
         let wanted = request
             .max_bytes
             .clamp(1 << 20, Capacity::FetchReadBytes.default_size() as u32);
         wanted.max(batch_bytes) as usize
-    }
-
-    /// Returns the outcome if it is an error, empty, or a file range from the tail index.
-    fn read_without_copy(&self, now: Instant, request: &ReadRequest) -> Option<ReadOutcome> {
-        let (segments, durability) = (self.segments(), self.durability());
-        match self
-            .check_readable()
-            .and_then(|()| request.check_range(segments, durability))
-        {
-            Ok(()) => {
-                let request = request.limited_to(self.written_end());
-                self.reader()
-                    .read_tail(now, segments, &request)
-                    .map(ReadOutcome::Ready)
-            }
-            Err(error) => Some(ReadOutcome::Failed(error)),
-        }
     }
 
     /// Looks up an offset by timestamp. Records below the log start are never found.
@@ -187,6 +215,7 @@ impl Log {
                 }
                 reader.fail_jobs(src.env.events, ReadError::Offline);
             }
+            Next::Verified { .. } if self.is_open() => {}
             Next::Verified { has_wrong_epoch } => self.on_boundary_read(cx, has_wrong_epoch),
             Next::GoOffline(failure) => self.go_offline(cx, failure),
             Next::Wake(base) => {

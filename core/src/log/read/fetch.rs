@@ -1,28 +1,26 @@
-//! Fetches: from the tail index without a disk read, otherwise by an index search and one bounded read.
+//! Reads from an offset: finds its position, and then reads and verifies the batches, or [plans](super::planning) a file range.
 //!
-//! Batches are verified before they are served, unless they were just written or verified. A corrupt one takes the log offline
-//! and is never sent.
+//! A corrupt batch takes the log offline.
 
 use bytes::Bytes;
 
 use super::{
     Cursor, Job, Next, Reader, ResumePoint, Source, Walk, WalkEnd,
+    plan::Plan,
     slice::Selection,
-    verified::{self, Stamp},
-    walk::{Seek, feed_offsets},
+    walk::{Seek, feed_offsets, feed_offsets_by},
 };
 use crate::{
     capacity::Capacity,
     event::OfflineReason,
     ids::Offset,
     log::{
-        FetchSlice, LogEvent, ReadError, ReadId, ReadRequest, Replicas, durability::Durability,
-        index_search::IndexSearch, offset_index::OffsetEntry, segment::FileKind,
-        segments::Segments, side_files::offline_reason,
+        FetchSlice, LogEvent, ReadError, ReadForm, ReadId, ReadRequest, Replicas,
+        durability::Durability, index_search::IndexSearch, offset_index::OffsetEntry,
+        segment::FileKind, segments::Segments, side_files::offline_reason,
     },
     planted::PlantedSet,
-    storage::{FileRange, StorageFault},
-    time::Instant,
+    storage::StorageFault,
 };
 
 /// The smallest read worth its round trip.
@@ -36,8 +34,8 @@ pub(super) struct Fetch {
     pub(super) request: ReadRequest,
     pub(super) segment: Offset,
     generation: u32,
-    /// The segment's change stamp from before the batches are read.
-    pub(super) stamp: Option<Stamp>,
+    /// How many entries of the offset index an earlier search has passed. The next search starts there, and reads little.
+    pub(super) index_hint: Option<u32>,
 }
 
 /// The read that a fetch waits for.
@@ -45,57 +43,30 @@ pub(super) struct Fetch {
 pub(super) enum Stage {
     Search(IndexSearch<OffsetEntry>),
     Data(Cursor),
-    /// The header at the index entry that ends a file range, which starts at this position.
-    Range(u32, OffsetEntry),
-    /// The change stamp, for a fetch from this position.
-    Stamp(u32),
+    Headers(Cursor, Box<Plan>),
+    /// A search for the index entry near the end of a range. The walk continues at the cursor if there is none.
+    EndSearch(IndexSearch<OffsetEntry>, Cursor, Box<Plan>),
     Rebuild,
 }
 
 impl Reader {
-    /// Serves a request that is empty, or whose batches are in the tail index.
-    pub(super) fn read_tail(
-        &self,
-        now: Instant,
-        segments: &Segments,
-        request: &ReadRequest,
-    ) -> Option<FetchSlice> {
-        let has_no_room = request.max_bytes == 0 && !request.min_one_batch;
-        if request.offset >= request.limit || has_no_room {
-            return Some(FetchSlice::empty(request.offset));
-        }
-        if !self.is_trusted(now, segments, request.offset) {
-            return None;
-        }
-        let span = self.tail_index.find(
-            request.offset,
-            request.range_limit(),
-            request.max_bytes,
-            request.min_one_batch,
-        );
-        let span = span.filter(|span| span.size > 0 || request.limit <= request.settled)?;
-        let log = segments.find(span.segment)?.log;
-        let range = FileRange {
-            file: log.id?,
-            generation: log.generation,
-            at: u64::from(span.position),
-            len: span.size,
-        };
-        Some(FetchSlice::ranged(span.base, span.next, range))
-    }
-
-    /// Verifies the batch that holds `offset`, for recovery.
+    /// Verifies the batch that holds `offset`, without a reader.
     pub(in crate::log) fn verify(&mut self, src: &mut Source<'_>, offset: Offset) -> Next {
         let request = ReadRequest {
             offset,
             max_bytes: 1,
             min_one_batch: true,
             limit: Offset::MAX,
-            settled: 0,
+            form: ReadForm::Bytes,
             id: VERIFICATION,
         };
         let id = self.new_job();
         self.start_fetch(src, id, request)
+    }
+
+    pub(super) fn is_verifying(&self) -> bool {
+        let mut jobs = self.jobs.values();
+        jobs.any(|job| matches!(job, Job::Fetch(fetch, _) if fetch.request.id == VERIFICATION))
     }
 
     pub(super) fn start_fetch(
@@ -113,30 +84,21 @@ impl Reader {
             return respond(src, &request, Ok(FetchSlice::empty(offset)));
         };
         let (segment, generation) = (src.segments[at].base, src.segments[at].log.generation.0);
+        let mut points = self.resume_points.iter();
+        let point = points.find(|it| (it.offset, it.segment) == (offset, segment));
         let fetch = Fetch {
             id,
             request,
             segment,
             generation,
-            stamp: None,
+            index_hint: point.and_then(|it| it.index_hint),
         };
-        let mut points = self.resume_points.iter();
-        let seek = match points.find(|it| (it.offset, it.segment) == (offset, segment)) {
+        let seek = match point {
             Some(point) => Seek::At(src.walker().exact(offset, point.position)),
             None => src.walker().seek(at, offset),
         };
         match seek {
-            Seek::At(cursor)
-                if cursor.is_exact
-                    && offset < request.range_limit()
-                    && self.is_trusted(src.env.now.instant, src.segments, offset) =>
-            {
-                self.start_range(src, fetch, at, cursor.at)
-            }
-            Seek::At(cursor) if cursor.is_exact => {
-                verified::start_fetch(self, src, fetch, cursor.at)
-            }
-            Seek::At(cursor) => self.fetch_data(src, fetch, cursor, 0),
+            Seek::At(cursor) => self.fetch_from(src, fetch, cursor),
             Seek::Search(search) => self.fetch_search(src, fetch, search),
             Seek::Rebuild => self.fetch_after_rebuild(src, fetch),
         }
@@ -164,8 +126,18 @@ impl Reader {
                 Ok(bytes) => self.on_fetch_data(src, fetch, cursor, &bytes),
                 Err(fault) => self.fail_fetch(src, fetch, cursor, offline_reason(fault)),
             },
-            Stage::Range(from, entry) => self.on_range_read(src, fetch, from, entry, result),
-            Stage::Stamp(from) => verified::on_stamp(self, src, fetch, from, result),
+            Stage::Headers(cursor, plan) => match result {
+                Ok(bytes) => self.on_headers_read(src, fetch, cursor, plan, &bytes),
+                Err(fault) => self.fail_fetch(src, fetch, cursor, offline_reason(fault)),
+            },
+            Stage::EndSearch(mut search, cursor, plan) => {
+                let key = |entry: &OffsetEntry| plan.end_key(entry);
+                if result.is_ok_and(|bytes| feed_offsets_by(&mut search, &bytes, key)) {
+                    self.search_end(src, fetch, search, cursor, plan)
+                } else {
+                    self.fetch_after_rebuild(src, fetch)
+                }
+            }
             Stage::Rebuild => self.start_fetch(src, fetch.id, fetch.request),
         }
     }
@@ -185,10 +157,26 @@ impl Reader {
             );
         }
         let cursor = src.walker().after_search(fetch.segment, search.floor());
-        self.fetch_data(src, fetch, cursor, 0)
+        let index_hint = Some(search.entries_below());
+        self.fetch_from(
+            src,
+            Fetch {
+                index_hint,
+                ..fetch
+            },
+            cursor,
+        )
     }
 
-    pub(super) fn fetch_data(
+    /// Continues at a batch at or before the wanted one.
+    fn fetch_from(&mut self, src: &mut Source<'_>, fetch: Fetch, cursor: Cursor) -> Next {
+        match fetch.request.form {
+            ReadForm::Bytes => self.fetch_data(src, fetch, cursor, 0),
+            ReadForm::Range(options) => self.start_plan(src, fetch, options, cursor),
+        }
+    }
+
+    fn fetch_data(
         &mut self,
         src: &mut Source<'_>,
         fetch: Fetch,
@@ -233,29 +221,15 @@ impl Reader {
         }
         match end {
             _ if selected.size > 0 || selected.is_done => {
-                let segment = src.segments.find(fetch.segment).expect("it was walked");
                 if selected.size > 0 && !matches!(end, WalkEnd::Short) {
-                    self.add_resume_point(selected.next, fetch.segment, cursor.at, src.planted);
+                    self.add_resume_point(&fetch, selected.next, cursor.at, src.planted);
                 }
-                let range = selected.range(&request, segment, cursor.at);
-                if let Some(stamp) = fetch.stamp
-                    && range.is_some()
-                    && !matches!(end, WalkEnd::Short)
-                {
-                    for span in selected.spans(fetch.segment, cursor.at) {
-                        self.verified
-                            .insert(src.env.now.instant, span, stamp, src.planted);
-                    }
-                }
-                respond(
-                    src,
-                    &request,
-                    Ok(range.unwrap_or_else(|| selected.slice(bytes))),
-                )
+                respond(src, &request, Ok(selected.slice(bytes)))
             }
             WalkEnd::Corrupt
                 if cursor.has_wrong_epoch
                     && request.id == VERIFICATION
+                    && !src.env.is_open
                     && src.env.integrity.replicas == Some(Replicas::One) =>
             {
                 Next::Verified {
@@ -278,7 +252,12 @@ impl Reader {
     }
 
     /// Handles a segment that ends before the fetch offset, which only a compaction gap can explain.
-    fn fetch_next_segment(&mut self, src: &mut Source<'_>, fetch: Fetch, cursor: Cursor) -> Next {
+    pub(super) fn fetch_next_segment(
+        &mut self,
+        src: &mut Source<'_>,
+        fetch: Fetch,
+        cursor: Cursor,
+    ) -> Next {
         let at = src.segments.floor(fetch.segment);
         let at = at.filter(|at| src.env.may_have_gaps && !src.walker().ends_early(*at, &cursor));
         let Some(offset) = at.and_then(|at| Some(src.segments.get(at + 1)?.base)) else {
@@ -294,12 +273,12 @@ impl Reader {
         )
     }
 
-    fn fetch_after_rebuild(&mut self, src: &mut Source<'_>, fetch: Fetch) -> Next {
+    pub(super) fn fetch_after_rebuild(&mut self, src: &mut Source<'_>, fetch: Fetch) -> Next {
         self.park(fetch.id, Job::Fetch(fetch, Stage::Rebuild));
         self.rebuild_index(src, fetch.segment)
     }
 
-    fn fail_fetch(
+    pub(super) fn fail_fetch(
         &mut self,
         src: &Source<'_>,
         fetch: Fetch,
@@ -312,11 +291,14 @@ impl Reader {
 
     pub(super) fn add_resume_point(
         &mut self,
+        fetch: &Fetch,
         offset: Offset,
-        segment: Offset,
         position: u32,
         planted: PlantedSet,
     ) {
+        // Consumers that read side by side share their points.
+        let segment = fetch.segment;
+        (self.resume_points).retain(|it| (it.offset, it.segment) != (offset, segment));
         if Capacity::ResumePoints.is_full(planted, self.resume_points.len()) {
             self.resume_points.remove(0);
         }
@@ -324,6 +306,7 @@ impl Reader {
             offset,
             segment,
             position,
+            index_hint: fetch.index_hint,
         });
     }
 }

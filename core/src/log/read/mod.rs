@@ -3,15 +3,15 @@
 mod entry;
 mod fetch;
 mod lookup;
+mod plan;
+mod planning;
 mod range;
 mod rebuild;
-mod recent;
 mod scrub;
 mod slice;
 mod tail_cache;
 mod tail_index;
 mod time_check;
-mod verified;
 mod walk;
 
 pub(super) use lookup::search_batch;
@@ -25,12 +25,11 @@ pub(super) use self::walk::{Cursor, Walk, WalkEnd, Walker};
 use self::{
     fetch::Fetch,
     lookup::Lookup,
+    plan::TypicalBatch,
     rebuild::Rebuild,
-    recent::RecentWrites,
     scrub::Scrub,
     tail_cache::TailCache,
     tail_index::{Span, TailIndex},
-    verified::VerifiedRanges,
 };
 pub(crate) use self::{
     lookup::RECORDS_BYTES_MAX,
@@ -50,10 +49,10 @@ use super::{
 };
 use crate::{
     event::OfflineReason,
+    id_ranges::DEAD_LETTER_READS,
     ids::Offset,
     planted::PlantedSet,
-    storage::{FileOp, OpResult, StorageFault, WriteData},
-    time::Instant,
+    storage::{FileOp, OpResult, Owner, StorageFault, WriteData},
 };
 
 /// The reads in progress, and the caches in front of the segments.
@@ -65,9 +64,8 @@ pub(super) struct Reader {
     next_job: u64,
     tail_index: TailIndex,
     tail_cache: TailCache,
-    recent: RecentWrites,
-    verified: VerifiedRanges,
     resume_points: Vec<ResumePoint>,
+    typical_batch: TypicalBatch,
     /// The size of the largest batch that did not fit into a fetch's read; `None` before the first read.
     largest_batch: Option<u32>,
     /// The retention check that waits for a segment's largest timestamp, and whether it has a time index read in flight.
@@ -90,6 +88,8 @@ struct ResumePoint {
     offset: Offset,
     segment: Offset,
     position: u32,
+    /// See [`Fetch::index_hint`].
+    index_hint: Option<u32>,
 }
 
 /// The components that a read uses. It may open files and repair indexes, but never changes a record.
@@ -220,17 +220,8 @@ impl Reader {
             .push(offsets, data.head.as_slice(), &data.body, planted);
     }
 
-    /// Returns whether the records from `offset` on may be sent without being read.
-    fn is_trusted(&self, now: Instant, segments: &Segments, offset: Offset) -> bool {
-        segments.last().is_some_and(|active| active.base <= offset)
-            && self.recent.contains(now, offset)
-    }
-
     pub(super) fn index_batch(&mut self, env: &Env<'_>, facts: &BatchMetadata, write: &BatchWrite) {
-        let now = env.now.instant;
         let (segment, position) = (write.segment(), write.position());
-        self.recent.on_append(now, facts.base);
-        self.verified.expire(now);
         let batch = Span {
             base: facts.base,
             next: facts.next(),
@@ -263,7 +254,6 @@ impl Reader {
         self.tail_index.truncate(end);
         self.tail_cache.truncate(end);
         self.resume_points.retain(|it| it.offset <= end);
-        self.verified.clear();
     }
 
     pub(super) fn clear_caches(&mut self) {
@@ -278,12 +268,10 @@ impl Reader {
 
     pub(super) fn clear_resume_points(&mut self) {
         self.resume_points.clear();
-        self.verified.clear();
     }
 
     pub(super) fn shrink(&mut self) {
         self.tail_index = TailIndex::default();
-        self.verified.clear();
     }
 
     /// An emptied map keeps its last chunk, which can be larger than the rest of the log's state.
@@ -303,7 +291,6 @@ impl Reader {
         self.tail_cache.evict_below(replaced.end);
         self.resume_points
             .retain(|it| !replaced.contains(&it.segment));
-        self.verified.clear();
         self.skip_scrub(replaced);
         let stale = self
             .jobs
@@ -351,6 +338,12 @@ impl Reader {
     }
 
     fn submit(&mut self, src: &mut Source<'_>, id: u64, job: Job, read: FileOp) -> Next {
+        if let (Job::Fetch(fetch, _), FileOp::Read { len, .. }) = (&job, &read)
+            && fetch.request.id.0 < DEAD_LETTER_READS
+            && src.env.owner != Owner::METADATA
+        {
+            src.env.storage.count_fetch_read(*len);
+        }
         self.park(id, job);
         src.env.submit(read, Pending::Job(id));
         Next::Nothing

@@ -1,121 +1,84 @@
-//! Serves a file range without reading it: recent writes that have left the tail index, or batches that were just verified.
-//!
-//! A range of recent writes ends at an offset index entry, confirmed by one batch header. If any step fails, the fetch reads and
-//! verifies the batches instead.
+//! Describes batches as a file range, with what the driver needs to verify them.
 
 use std::ops::Range;
 
-use bytes::Bytes;
-
-use super::{
-    Job, Next, Reader, Source,
-    fetch::{Fetch, Stage, respond},
-};
+use super::{Walker, tail_index::Span};
 use crate::{
     ids::Offset,
-    log::{
-        FetchSlice,
-        offset_index::OffsetEntry,
-        scan::{BatchMetadata, HEADER_BYTES},
-        segment::FileKind,
-    },
-    storage::{FileOp, FileRange, StorageFault},
+    log::{FetchSlice, segment::Handle},
+    storage::{ExpectedBatches, FileRange, Owner, Part},
 };
 
-impl Reader {
-    /// Starts a fetch whose first batch is at position `from` of the segment at index `at`.
-    pub(super) fn start_range(
-        &mut self,
-        src: &mut Source<'_>,
-        fetch: Fetch,
-        at: usize,
-        from: u32,
-    ) -> Next {
-        let segment_end = src.segments.end_of(at, src.durability.end());
-        let (segment, to_max) = (
-            &src.segments[at],
-            from.saturating_add(fetch.request.max_bytes),
-        );
-        let written = segment.written;
+/// The batches of a range, and how they are sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Located {
+    pub(super) span: Span,
+    /// See [`ExpectedBatches`].
+    pub(super) empty_bytes: u32,
+    pub(super) is_zero_copy: bool,
+}
 
-        let takes_rest = written == segment.size && to_max >= written && written > from;
-        if takes_rest && segment_end <= fetch.request.range_limit() {
-            return self.send_range(src, fetch, from..written, segment_end);
+impl Walker<'_> {
+    /// Returns `None` if the segment's file is not open.
+    pub(super) fn slice(&self, log: Owner, located: Located) -> Option<FetchSlice> {
+        let span = located.span;
+        if span.size == 0 {
+            return Some(FetchSlice::empty(span.next));
         }
-        let entries = segment.memory().map_or(&[][..], |index| index.offsets());
-        let last = entries[..entries.partition_point(|it| it.position <= to_max)]
-            .last()
-            .copied();
-        self.read_end_header(src, fetch, from, last)
-    }
+        let Handle { id, generation } = self.segments.find(span.segment)?.log;
 
-    pub(super) fn on_range_read(
-        &mut self,
-        src: &mut Source<'_>,
-        fetch: Fetch,
-        from: u32,
-        entry: OffsetEntry,
-        result: Result<Bytes, StorageFault>,
-    ) -> Next {
-        if let Some(facts) = result.ok().and_then(|bytes| BatchMetadata::read(&bytes))
-            && facts.last == entry.offset(fetch.segment)
-            && facts.base > fetch.request.offset
-            && facts.base <= fetch.request.range_limit()
-        {
-            return self.send_range(src, fetch, from..entry.position, facts.base);
-        }
-        self.read_instead(src, fetch, from)
-    }
-
-    fn read_end_header(
-        &mut self,
-        src: &mut Source<'_>,
-        fetch: Fetch,
-        from: u32,
-        entry: Option<OffsetEntry>,
-    ) -> Next {
-        let segment = src
-            .segments
-            .find_mut(fetch.segment)
-            .expect("the fetch checked its segment");
-        // The first batch may exceed the byte limit, or no later one may be indexed.
-        let Some(entry) = entry.filter(|it| from < it.position && it.position < segment.written)
-        else {
-            return self.read_instead(src, fetch, from);
+        let epochs = self.epochs.entries();
+        let started = |offset: Offset| epochs.partition_point(|(_, start)| *start <= offset);
+        let batches = ExpectedBatches {
+            log,
+            offsets: span.base..span.next,
+            epoch: self.epochs.epoch_for(span.base),
+            later_epochs: epochs[started(span.base)..started(span.next - 1)].to_vec(),
+            allows_gaps: self.may_have_gaps,
+            empty_bytes: located.empty_bytes,
+            is_zero_copy: located.is_zero_copy && located.empty_bytes == 0,
         };
-        let read = FileOp::Read {
-            file: segment.open(&mut src.env, FileKind::Log),
-            at: u64::from(entry.position),
-            len: u32::try_from(HEADER_BYTES).unwrap_or(u32::MAX),
-        };
-        let stage = Stage::Range(from, entry);
-        self.submit(src, fetch.id, Job::Fetch(fetch, stage), read)
-    }
-
-    pub(super) fn send_range(
-        &mut self,
-        src: &mut Source<'_>,
-        fetch: Fetch,
-        bytes: Range<u32>,
-        next: Offset,
-    ) -> Next {
-        let segment = src
-            .segments
-            .find_mut(fetch.segment)
-            .expect("the fetch checked its segment");
         let range = FileRange {
-            file: segment.open(&mut src.env, FileKind::Log),
-            generation: segment.log.generation,
-            at: u64::from(bytes.start),
-            len: bytes.end - bytes.start,
+            file: id?,
+            generation,
+            at: span.position.into(),
+            len: span.size,
+            batches: Some(batches),
         };
-        self.add_resume_point(next, fetch.segment, bytes.end, src.planted);
-        let slice = FetchSlice::ranged(fetch.request.offset, next, range);
-        respond(src, &fetch.request, Ok(slice))
+        Some(FetchSlice {
+            size: range.sent_len(),
+            parts: vec![Part::File(range)],
+            base_offset: span.base,
+            next_offset: span.next,
+            headers: Vec::new(),
+        })
     }
 
-    pub(super) fn read_instead(&mut self, src: &mut Source<'_>, fetch: Fetch, from: u32) -> Next {
-        let cursor = src.walker().exact(fetch.request.offset, from);
-        self.fetch_data(src, fetch, cursor, 0)
+    /// Returns whether no truncation, deletion or swap has reached a part's segment since the part was made.
+    pub(super) fn still_has(&self, part: &Part) -> bool {
+        let Part::File(range) = part else {
+            return true;
+        };
+        let at = (range.batches.as_ref()).and_then(|it| self.segments.floor(it.offsets.start));
+        at.map(|at| self.segments[at].log)
+            .is_some_and(|log| (log.id, log.generation) == (Some(range.file), range.generation))
+    }
+}
+
+impl FetchSlice {
+    /// Returns consecutive batches of a slice that has one part and hides none: those at these bytes of it, with these offsets.
+    pub(crate) fn select(&self, bytes: Range<usize>, offsets: Range<Offset>) -> Part {
+        assert!(bytes.end <= self.size, "the batches are in the slice");
+        match &self.parts[..] {
+            [Part::File(whole)] => {
+                let mut range = whole.clone();
+                range.at += bytes.start as u64;
+                range.len = u32::try_from(bytes.len()).expect("it lies in a segment");
+                range.batches.as_mut().expect("it is of a log").offsets = offsets;
+                Part::File(range)
+            }
+            [Part::Bytes(whole) | Part::Downloaded(whole)] => Part::Downloaded(whole.slice(bytes)),
+            _ => unreachable!("a listed or downloaded slice has one part"),
+        }
     }
 }

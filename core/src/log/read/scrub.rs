@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{Cursor, Reader, RecentWrites, Source, Walk, WalkEnd};
+use super::{Cursor, Reader, Source, Walk, WalkEnd};
 use crate::{
     event::OfflineReason,
     ids::Offset,
@@ -65,8 +65,6 @@ impl Reader {
             })
         });
         if let Some(finding) = scrub.finding {
-            // In case the log stays in service.
-            self.recent = RecentWrites::default();
             return ScrubStep::Found(finding);
         }
         scrub.remaining = scrub.remaining.start.max(start)..scrub.remaining.end.min(end);

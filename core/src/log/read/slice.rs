@@ -1,24 +1,20 @@
-//! The records of a fetch response: batches selected from a disk read, or a file range.
+//! Selects the batches of a disk read that a reader gets as bytes.
+
+use std::borrow::Cow;
 
 use bytes::Bytes;
 
-use super::{Walk, tail_index::Span};
+use super::Walk;
 use crate::{
     ids::Offset,
     log::{
         FetchSlice, ReadRequest,
         scan::{BatchMetadata, is_crc_valid},
-        segment::Segment,
     },
-    storage::{FileRange, Part},
+    storage::Part,
 };
 
-/// Fewer verified bytes are sent from memory: the driver would copy them out of the file anyway.
-pub(super) const RANGE_BYTES_MIN: usize = 32 << 10;
-/// The steps in which a verified range is remembered. Another fetch can end at any of them.
-const SPAN_BYTES: usize = 64 << 10;
-
-/// The verified batches of a read that go into the response.
+/// The verified batches of a read that go into its result.
 pub(super) struct Selection {
     /// The position of the first in the bytes that were read.
     pub(super) from: usize,
@@ -28,8 +24,6 @@ pub(super) struct Selection {
     pub(super) next: Offset,
     /// The offset or byte limit was reached.
     pub(super) is_done: bool,
-    /// The values of `next` and `size` at the start of each span but the first.
-    splits: Vec<(Offset, usize)>,
 }
 
 impl Selection {
@@ -40,7 +34,6 @@ impl Selection {
             base: offset,
             next: offset,
             is_done: false,
-            splits: Vec::new(),
         }
     }
 
@@ -66,52 +59,9 @@ impl Selection {
             self.from = at;
             self.base = facts.base;
         }
-        if self.size + batch.len() > self.splits.last().map_or(0, |it| it.1) + SPAN_BYTES
-            && !is_first
-        {
-            self.splits.push((self.next, self.size));
-        }
         self.size += batch.len();
         self.next = facts.next();
         Walk::On
-    }
-
-    /// Returns the verified batches, which end at position `end`, as a file range, so that a slow client pins no buffer.
-    pub(super) fn range(
-        &self,
-        request: &ReadRequest,
-        segment: &Segment,
-        end: u32,
-    ) -> Option<FetchSlice> {
-        if self.size < RANGE_BYTES_MIN || self.next > request.range_limit() {
-            return None;
-        }
-        let len = u32::try_from(self.size).ok()?;
-        let range = FileRange {
-            file: segment.log.id?,
-            generation: segment.log.generation,
-            at: u64::from(end - len),
-            len,
-        };
-        Some(FetchSlice::ranged(self.base, self.next, range))
-    }
-
-    /// Divides the verified batches, which end at position `end`.
-    pub(super) fn spans(&self, segment: Offset, end: u32) -> impl Iterator<Item = Span> {
-        let narrow = |size: usize| u32::try_from(size).expect("it lies in a segment");
-        let starts = [(self.base, 0)]
-            .into_iter()
-            .chain(self.splits.iter().copied());
-        let ends = self.splits.iter().copied().chain([(self.next, self.size)]);
-        starts
-            .zip(ends)
-            .map(move |((base, from), (next, to))| Span {
-                base,
-                next,
-                segment,
-                position: end - narrow(self.size - from),
-                size: narrow(to - from),
-            })
     }
 
     pub(super) fn slice(&self, bytes: &Bytes) -> FetchSlice {
@@ -119,7 +69,7 @@ impl Selection {
             return FetchSlice::empty(self.next);
         }
         let mut batches = bytes.slice(self.from..self.from + self.size);
-        if self.size < RANGE_BYTES_MIN.max(bytes.len() / 2) {
+        if self.size < bytes.len() / 2 {
             // The memory budget counts the slice, so it must not pin a much larger buffer.
             batches = Bytes::copy_from_slice(&batches);
         }
@@ -128,29 +78,31 @@ impl Selection {
             size: self.size,
             base_offset: self.base,
             next_offset: self.next,
+            headers: Vec::new(),
         }
     }
 }
 
 impl FetchSlice {
+    /// Returns the batches of a read of bytes. The tail cache may return a batch's header and records as separate parts.
+    pub(crate) fn contiguous(&self) -> Cow<'_, [u8]> {
+        let parts = self
+            .parts
+            .iter()
+            .map(|part| &part.bytes().expect("the read asked for bytes")[..]);
+        match parts.collect::<Vec<&[u8]>>()[..] {
+            [only] => Cow::Borrowed(only),
+            ref parts => Cow::Owned(parts.concat()),
+        }
+    }
+
     pub(crate) fn empty(offset: Offset) -> Self {
         Self {
             parts: Vec::new(),
             size: 0,
             base_offset: offset,
             next_offset: offset,
-        }
-    }
-
-    pub(super) fn ranged(base: Offset, next: Offset, range: FileRange) -> Self {
-        if range.len == 0 {
-            return Self::empty(next);
-        }
-        Self {
-            size: usize::try_from(range.len).unwrap_or(0),
-            parts: vec![Part::File(range)],
-            base_offset: base,
-            next_offset: next,
+            headers: Vec::new(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The bytes of the newest batches, on a leader with followers.
 //!
-//! Uncommitted batches can still be truncated, so followers get them from this cache instead of as a file range.
+//! Followers get them from here, without a read or a second verification.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -93,7 +93,7 @@ impl TailCache {
         }
     }
 
-    /// Drops the batches wholly below an offset, which can now be sent as file ranges.
+    /// Drops the batches wholly below an offset, which no follower in the ISR needs.
     pub(super) fn evict_below(&mut self, below: Offset) {
         while self
             .batches
@@ -208,7 +208,7 @@ mod tests {
             max_bytes,
             min_one_batch: true,
             limit,
-            settled: 0,
+            form: crate::log::ReadForm::Bytes,
             id: ReadId(1),
         };
         let slice = cache.read(&request)?;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::{capacity::Capacity, ids::Offset, planted::PlantedSet};
+use crate::{capacity::Capacity, ids::Offset, log::HEADER_BYTES, planted::PlantedSet};
 
 /// One batch, or consecutive batches of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub(super) struct Span {
 #[derive(Clone, Debug, Default)]
 pub(super) struct TailIndex {
     batches: VecDeque<Span>,
+    /// No batch from this offset on is empty.
+    empty_batches_end: Offset,
 }
 
 impl TailIndex {
@@ -25,7 +27,14 @@ impl TailIndex {
         if Capacity::TailIndexBatches.is_full(planted, self.batches.len()) {
             self.batches.pop_front();
         }
+        if batch.size as usize == HEADER_BYTES {
+            self.empty_batches_end = self.empty_batches_end.max(batch.next);
+        }
         self.batches.push_back(batch);
+    }
+
+    pub(super) const fn may_have_empty_batches(&self, from: Offset) -> bool {
+        from < self.empty_batches_end
     }
 
     /// Drops the batches that have a record at or above `end`.

@@ -12,7 +12,7 @@ use crate::{
         index_search::{IndexSearch, SearchStep},
         memory_index::MaxTimestamp,
         offset_index::{self, OFFSET_ENTRY_BYTES, OffsetEntry},
-        scan::{BatchMetadata, BatchOrder, Parsed},
+        scan::{BatchMetadata, BatchOrder, Parsed, parse_header},
         segment::{FileKind, Indexes},
         segments::Segments,
         time_index::{TIME_ENTRY_BYTES, TimeEntry},
@@ -49,6 +49,8 @@ pub(in crate::log) enum Walk {
     Stop,
     /// Stop with the cursor after this batch.
     StopAfter,
+    /// Visit this batch again once all of it is read.
+    ReadWhole,
 }
 
 /// Why a walk ended. The cursor is at the batch in question.
@@ -116,7 +118,7 @@ impl Walker<'_> {
         }
     }
 
-    fn at_entry(&self, base: Offset, entry: Option<OffsetEntry>) -> Cursor {
+    pub(super) fn at_entry(&self, base: Offset, entry: Option<OffsetEntry>) -> Cursor {
         let mut cursor = self.exact(base, 0);
         cursor.is_exact = false;
         if let Some(entry) = entry {
@@ -132,6 +134,31 @@ impl Walker<'_> {
         base: Offset,
         cursor: &mut Cursor,
         bytes: &[u8],
+        visit: impl FnMut(&BatchMetadata, usize, &[u8]) -> Walk,
+    ) -> WalkEnd {
+        self.walk_with(base, cursor, bytes, BatchOrder::parse, visit)
+    }
+
+    /// As [`Self::walk`], but a batch is visited as soon as its header is read, with the part of it that `bytes` has.
+    ///
+    /// Only the next header can show that a batch after a gap has a corrupt base offset, so the caller must walk on to that.
+    pub(super) fn walk_headers(
+        &self,
+        base: Offset,
+        cursor: &mut Cursor,
+        bytes: &[u8],
+        visit: impl FnMut(&BatchMetadata, usize, &[u8]) -> Walk,
+    ) -> WalkEnd {
+        let parse = |_: &BatchOrder, bytes: &[u8], left: u64| parse_header(bytes, left);
+        self.walk_with(base, cursor, bytes, parse, visit)
+    }
+
+    fn walk_with(
+        &self,
+        base: Offset,
+        cursor: &mut Cursor,
+        bytes: &[u8],
+        parse: impl Fn(&BatchOrder, &[u8], u64) -> Parsed,
         mut visit: impl FnMut(&BatchMetadata, usize, &[u8]) -> Walk,
     ) -> WalkEnd {
         let at = self
@@ -150,16 +177,17 @@ impl Walker<'_> {
                 return WalkEnd::EndOfSegment;
             }
             let rest = bytes.get(within..).unwrap_or_default();
-            let facts = match cursor.chain.parse(rest, u64::from(left)) {
+            let facts = match parse(&cursor.chain, rest, u64::from(left)) {
                 Parsed::Batch(facts) => facts,
                 Parsed::Incomplete { .. } if is_short => return WalkEnd::Short,
                 Parsed::Incomplete { need } => return WalkEnd::More(need),
                 Parsed::Invalid => return self.on_invalid_batch(base, cursor),
             };
-            let size = usize::try_from(facts.size).unwrap_or(0);
-            let follows_gap = cursor.chain.gap_before(&facts).is_some();
+            let (batch, later) = rest.split_at(rest.len().min(facts.size as usize));
+            let before = cursor.chain;
+            let follows_gap = before.gap_before(&facts).is_some();
             let overlaps = follows_gap
-                && BatchMetadata::read(&rest[size..]).is_some_and(|next| next.base < facts.next());
+                && BatchMetadata::read(later).is_some_and(|next| next.base < facts.next());
             if overlaps || facts.next() > segment_end || !cursor.chain.accept(&facts) {
                 return self.on_invalid_batch(base, cursor);
             }
@@ -171,27 +199,25 @@ impl Walker<'_> {
                 cursor.has_wrong_epoch = true;
                 return WalkEnd::Corrupt;
             }
-            if follows_gap
-                && self.ends_early(
-                    at,
-                    &Cursor {
-                        at: cursor.at + facts.size,
-                        ..*cursor
-                    },
-                )
-            {
+            let mut after = *cursor;
+            after.at += facts.size;
+            if follows_gap && self.ends_early(at, &after) {
                 return WalkEnd::Short;
             }
-            match visit(&facts, within, &rest[..size]) {
-                Walk::On => {}
+            match visit(&facts, within, batch) {
+                Walk::On => *cursor = after,
                 Walk::Stop => return WalkEnd::Stopped,
                 Walk::StopAfter => {
-                    cursor.at += facts.size;
+                    *cursor = after;
                     return WalkEnd::Stopped;
                 }
+                Walk::ReadWhole if is_short => return WalkEnd::Short,
+                Walk::ReadWhole => {
+                    cursor.chain = before;
+                    return WalkEnd::More(facts.size);
+                }
             }
-            within += size;
-            cursor.at = cursor.at.saturating_add(facts.size);
+            within += facts.size as usize;
         }
     }
 
@@ -283,10 +309,18 @@ impl Source<'_> {
 
 /// Feeds offset index entries to a search; false if they are corrupt.
 pub(super) fn feed_offsets(search: &mut IndexSearch<OffsetEntry>, bytes: &[u8]) -> bool {
+    feed_offsets_by(search, bytes, |entry| entry.relative.into())
+}
+
+/// The same for a search by another key.
+pub(super) fn feed_offsets_by(
+    search: &mut IndexSearch<OffsetEntry>,
+    bytes: &[u8],
+    key: impl Fn(&OffsetEntry) -> i64,
+) -> bool {
     let (entries, _) = bytes.as_chunks::<OFFSET_ENTRY_BYTES>();
     let entries = Vec::from_iter(entries.iter().filter_map(|it| OffsetEntry::decode(it)));
-    entries.is_sorted_by(|a, b| a.position < b.position)
-        && search.feed(&entries, |entry| entry.relative.into())
+    entries.is_sorted_by(|a, b| a.position < b.position) && search.feed(&entries, key)
 }
 
 /// Feeds time index entries to a search; false if they are corrupt.

@@ -4,8 +4,8 @@ use crate::{
     batch::CompressionType,
     config::LogConfig,
     ids::Epoch,
-    log::{AppendError, LogEvent, OpenHint, ReadError, ReadRequest},
-    storage::Part,
+    log::{AppendError, LogEvent, OpenHint, RangeOptions, ReadError, ReadForm, ReadRequest},
+    storage::{Part, RangeReader},
 };
 
 use super::{
@@ -263,7 +263,7 @@ fn reads_from_the_tail_are_ranges_of_the_file() {
 }
 
 #[test]
-fn truncatable_records_are_never_read_as_a_file_range() {
+fn truncatable_records_are_never_sent_from_their_pages() {
     for (is_cached, segment_bytes) in [false, true]
         .into_iter()
         .flat_map(|it| [(it, small_config().segment_bytes), (it, 1 << 20)])
@@ -286,15 +286,19 @@ fn truncatable_records_are_never_read_as_a_file_range() {
             host.log.settle_below(settled);
             for offset in 0..40 {
                 let request = ReadRequest {
-                    settled,
+                    form: ReadForm::Range(RangeOptions {
+                        settled,
+                        takes_cached: true,
+                        ..RangeOptions::default()
+                    }),
                     max_bytes: 500,
                     ..host.request(offset)
                 };
                 let slice = host.read(request).unwrap();
                 assert!(slice.size > 0, "{settled} {offset}");
-                let is_ranged = slice.parts.iter().any(|part| matches!(part, Part::File(_)));
+                let is_zero_copy = slice.parts.iter().any(|part| matches!(part, Part::File(range) if RangeReader::new(range.clone()).is_zero_copy()));
                 assert!(
-                    !is_ranged || slice.next_offset <= settled,
+                    !is_zero_copy || slice.next_offset <= settled,
                     "{settled} {offset}"
                 );
                 // A file range ends with its segment; a read from the tail cache does not.
@@ -305,12 +309,7 @@ fn truncatable_records_are_never_read_as_a_file_range() {
                 assert_eq!(bytes[..len], ranged[..len], "{settled} {offset}");
             }
         }
-        // Rolled segments are verified at every read.
-        assert_eq!(
-            host.reads == 0,
-            is_cached && segment_bytes == 1 << 20,
-            "the tail cache avoids reads"
-        );
+        assert_eq!(host.reads, 0, "the newest batches need no search");
     }
 }
 

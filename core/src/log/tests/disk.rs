@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::storage::{
     DirEntry, EntryKind, FaultKind, FileId, FileOp, FilePath, Frame, LogDirId, OpResult, Part,
-    StorageFault,
+    RangeError, RangeReader, StorageFault,
 };
 
 #[derive(Clone, Debug)]
@@ -195,10 +195,6 @@ impl Disk {
                 apply(&mut inode.cache, &change);
                 inode.unsynced.push((tick, change));
                 Ok(OpResult::Done)
-            }
-            FileOp::Read { file, .. } if op.reads_stamp() => {
-                let stamp = u64::from(crc32c::crc32c(&self.inode(*file)?.cache));
-                Ok(OpResult::Data(Bytes::copy_from_slice(&stamp.to_be_bytes())))
             }
             FileOp::Read { file, at, len } => {
                 let inode = self.inode(*file)?;
@@ -523,18 +519,25 @@ impl Disk {
             Frame::Whole(bytes) => return bytes,
             Frame::Parts(parts) => parts,
         };
-        let parts = parts.into_iter().map(|part| match part {
-            Part::Bytes(bytes) => bytes.to_vec(),
-            Part::File(range) => self.range(range.file, range.at, range.len),
-        });
-        parts.collect::<Vec<_>>().concat().into()
+        self.send(&parts).expect("the ranges are intact").into()
     }
 
-    /// Reads a file range, as a driver does when it sends a fetch response.
-    pub(crate) fn range(&self, file: FileId, at: u64, len: u32) -> Vec<u8> {
-        let inode = &self.inodes[self.open[&file]];
-        let from = usize::try_from(at).unwrap();
-        inode.cache[from..from + usize::try_from(len).unwrap()].to_vec()
+    /// Reads and verifies file ranges, as a driver does when it sends a fetch response.
+    pub(crate) fn send(&self, parts: &[Part]) -> Result<Vec<u8>, RangeError> {
+        let mut sent = Vec::new();
+        for part in parts {
+            let Part::File(range) = part else {
+                sent.extend_from_slice(part.bytes().unwrap());
+                continue;
+            };
+            let file = &self.inodes[self.open[&range.file]].cache;
+            RangeReader::new(range.clone()).read_to_end(&mut sent, 64 << 10, |at, buffer| {
+                let bytes = file.get(at as usize..at as usize + buffer.len());
+                buffer.copy_from_slice(bytes.ok_or(StorageFault::new(FaultKind::Io))?);
+                Ok(())
+            })?;
+        }
+        Ok(sent)
     }
 }
 

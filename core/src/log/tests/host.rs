@@ -11,12 +11,12 @@ use crate::{
     ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
         AppendBatch, AppendError, Appended, FetchSlice, FlushSet, FoundOffset, Log, LogContext,
-        LogEvent, LookupOutcome, LookupTarget, OpenHint, PendingFlush, ReadError, ReadId,
-        ReadOutcome, ReadRequest,
+        LogEvent, LookupOutcome, LookupTarget, OpenHint, PendingFlush, RangeOptions, ReadError,
+        ReadForm, ReadId, ReadOutcome, ReadRequest,
     },
     planted::PlantedSet,
     storage::{
-        Completion, FaultKind, FileOp, FilePath, LogDirId, Owner, Part, StorageFault, StorageOp,
+        Completion, FaultKind, FileOp, FilePath, LogDirId, Owner, StorageFault, StorageOp,
         StorageQueue,
     },
     time::{Instant, Now, Timestamp},
@@ -163,9 +163,7 @@ impl Host {
         let (submitted, op) = self.waiting.remove(at);
         self.budget -= 1;
         self.performed += 1;
-        if let FileOp::Read { len, .. } = op.op
-            && !op.op.reads_stamp()
-        {
+        if let FileOp::Read { len, .. } = op.op {
             self.reads += 1;
             self.read_bytes += u64::from(len);
         }
@@ -240,7 +238,19 @@ impl Host {
         panic!("flushing does not terminate");
     }
 
+    /// Reads as a consumer does, with a driver that verifies a file range and reports its failure.
     pub(super) fn read(&mut self, request: ReadRequest) -> Result<FetchSlice, ReadError> {
+        let slice = self.plan(request)?;
+        let Err(error) = self.disk.send(&slice.parts) else {
+            return Ok(slice);
+        };
+        self.with(|log, cx| log.recheck(cx, error.offset));
+        assert!(self.run());
+        assert!(!self.log.is_open(), "the log confirms {error:?}");
+        Err(ReadError::Offline)
+    }
+
+    pub(super) fn plan(&mut self, request: ReadRequest) -> Result<FetchSlice, ReadError> {
         match self.with(|log, cx| log.read(cx, request)) {
             ReadOutcome::Ready(slice) => Ok(slice),
             ReadOutcome::Failed(error) => Err(error),
@@ -262,21 +272,13 @@ impl Host {
             max_bytes: 1 << 20,
             min_one_batch: true,
             limit: Offset::MAX,
-            settled: Offset::MAX,
+            form: RANGE,
             id: ReadId(self.next_id),
         }
     }
 
     pub(super) fn bytes(&self, slice: &FetchSlice) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        for part in &slice.parts {
-            match part {
-                Part::Bytes(part) => bytes.extend_from_slice(part),
-                Part::File(range) => {
-                    bytes.extend(self.disk.range(range.file, range.at, range.len));
-                }
-            }
-        }
+        let bytes = self.disk.send(&slice.parts).unwrap();
         assert_eq!(bytes.len(), slice.size);
         bytes
     }
@@ -341,3 +343,11 @@ impl Host {
         self.disk.files(&dir())
     }
 }
+
+/// The form of a consumer's read of committed records.
+pub(crate) const RANGE: ReadForm = ReadForm::Range(RangeOptions {
+    settled: Offset::MAX,
+    takes_cached: false,
+    hides_empty_batches: false,
+    listing: None,
+});

@@ -30,7 +30,7 @@ use crate::{
     client::source::SourceClient,
     controller::{image::MetadataImage, records::MirrorPartitionV1},
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicIdPartition, TopicPartition, Uuid},
-    log::{FetchSlice, ReadId, ReadOutcome, ReadRequest},
+    log::{FetchSlice, ReadForm, ReadId, ReadOutcome, ReadRequest},
     planted::Planted,
     protocol::{
         ErrorCode,
@@ -362,8 +362,7 @@ impl Feed {
                 max_bytes: 1,
                 min_one_batch: true,
                 limit: end,
-                // With nothing settled, the log returns bytes and never a file range.
-                settled: 0,
+                form: ReadForm::Bytes,
                 id,
             };
             self.stage = Stage::Reading(id.0);

@@ -12,7 +12,10 @@ use crate::{
         records::{RemoteLogV1, RemoteSegmentV1},
     },
     ids::Offset,
-    log::{FetchSlice, Log, ReadError, ReadId, ReadOutcome, ReadRequest, tiering::max_timestamp},
+    log::{
+        FetchSlice, Log, ReadError, ReadForm, ReadId, ReadOutcome, ReadRequest,
+        tiering::max_timestamp,
+    },
     planted::Planted,
     remote::{
         Store, StoreError, StoreOp, StoreResult,
@@ -294,7 +297,7 @@ impl Upload {
     fn on_slice(&mut self, partitions: &mut Partitions, slice: &FetchSlice) {
         let parts = slice.parts.iter().map(|part| match part {
             Part::Bytes(bytes) => bytes.clone(),
-            Part::File(_) => unreachable!("unsettled records are returned as bytes"),
+            Part::File(_) | Part::Downloaded(_) => unreachable!("the read asked for bytes"),
         });
         let mut parts: Vec<Bytes> = parts.collect();
         let mut end = slice.next_offset;
@@ -369,8 +372,7 @@ impl Upload {
                 .saturating_sub(self.filled_bytes()),
             min_one_batch: self.filled_bytes() == 0,
             limit: block.map_or(self.end, |it| it.end),
-            // With nothing settled, the log returns verified bytes and never a file range.
-            settled: 0,
+            form: ReadForm::Bytes,
             id: ReadId(Origin::Upload.tag(id)),
         };
         match partitions

@@ -176,6 +176,16 @@ impl Partition {
         outcome
     }
 
+    pub(crate) fn recheck(
+        &mut self,
+        log: &mut LogContext<'_>,
+        offset: Offset,
+        effects: &mut Effects,
+    ) {
+        self.log.recheck(log, offset);
+        self.settle(log, effects);
+    }
+
     /// Looks up an offset for ListOffsets.
     pub fn look_up(
         &mut self,

@@ -8,7 +8,10 @@ use crate::{
     event::Event,
     id_ranges::TRUNCATED_TAIL_READS,
     ids::{Offset, Uuid},
-    log::{FetchSlice, LogContext, ReadError, ReadId, ReadOutcome, ReadRequest, set_aside_name},
+    log::{
+        FetchSlice, LogContext, ReadError, ReadForm, ReadId, ReadOutcome, ReadRequest,
+        set_aside_name,
+    },
     planted::Planted,
     replication::{
         Effects,
@@ -212,7 +215,7 @@ impl Partition {
             max_bytes: Capacity::TailBackupBytes.size_u32(log.planted),
             min_one_batch: true,
             limit: self.log.end(),
-            settled: 0,
+            form: ReadForm::Bytes,
             id: backup.read_id(),
         };
         match self.log.read(log, request) {
@@ -246,7 +249,7 @@ impl Partition {
         for part in &slice.parts {
             match part {
                 Part::Bytes(bytes) => body.extend_from_slice(bytes),
-                Part::File(_) => unreachable!("unsettled records are read as bytes"),
+                Part::File(_) | Part::Downloaded(_) => unreachable!("the read asked for bytes"),
             }
         }
         let (file, at) = (backup.file.expect("the file is open"), backup.position);

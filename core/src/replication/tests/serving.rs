@@ -12,7 +12,6 @@ use crate::{
         FollowerFetch, ReadPartition, Reader, ReplicaFetchPartition, ReplicaFetchRequest,
         ReplicaFetchResponse, SessionError, SessionRequest, TopicIdPartition,
     },
-    storage::Part,
     time::Instant,
 };
 
@@ -110,7 +109,7 @@ impl Broker {
                     max_bytes: 400,
                     min_one_batch: true,
                     limit,
-                    settled: Offset::MAX,
+                    form: crate::log::tests::host::RANGE,
                     id: ReadId(self.reads),
                 };
                 let read = self.step(ms, |partitions, context, slot| {
@@ -241,13 +240,7 @@ fn filled(
 ) -> FetchedPartition {
     match read {
         Ok(slice) => {
-            let mut bytes = Vec::new();
-            for part in &slice.parts {
-                match part {
-                    Part::Bytes(part) => bytes.extend_from_slice(part),
-                    Part::File(range) => bytes.extend(disk.range(range.file, range.at, range.len)),
-                }
-            }
+            let bytes = disk.send(&slice.parts).unwrap();
             response.records = bytes.into();
         }
         Err(ReadError::OutOfRange { .. }) => response.error = ErrorCode::OffsetOutOfRange,

@@ -9,7 +9,7 @@ use super::{
     ApiKey, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, LeaderIdAndEpoch, NodeEndpoint, SmallArray,
     messages::FetchResponseData,
     private::{CarriedBy, LeaderTime, Payload},
-    sink::{HotMessage, Sink},
+    sink::{Head, HotMessage, Sink},
 };
 
 /// A Fetch response, with placeholders for its records.
@@ -138,7 +138,7 @@ impl Default for FetchPartitionResponse {
     }
 }
 
-/// An encoded Fetch response, as parts to send in order.
+/// An encoded Fetch or ShareFetch response, as parts to send in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchFrame {
     /// Encoded fields alternating with records; the first part starts with the length prefix.
@@ -176,23 +176,30 @@ pub fn encode_with_time(
     response: &FetchResponse,
     time: Option<LeaderTime>,
 ) -> Result<FetchFrame, EncodeError> {
-    let head = WithTime(response, time).frame(version, correlation_id)?;
-    let buffer = Bytes::from(head.buffer);
-    let mut len = buffer.len();
-    let mut parts = Vec::with_capacity(head.gaps.len() * 2 + 1);
-    let mut from = 0;
-    for (at, records) in head.gaps {
-        // Gaps are never adjacent: a partition's fields precede its records.
-        parts.push(FramePart::Head(buffer.slice(from..at)));
-        parts.push(FramePart::Records(records));
-        len += records.len;
-        from = at;
+    WithTime(response, time)
+        .frame(version, correlation_id)
+        .map(FetchFrame::split)
+}
+
+impl FetchFrame {
+    pub(super) fn split(head: Head) -> Self {
+        let buffer = Bytes::from(head.buffer);
+        let mut len = buffer.len();
+        let mut parts = Vec::with_capacity(head.gaps.len() * 2 + 1);
+        let mut from = 0;
+        for (at, records) in head.gaps {
+            // Gaps are never adjacent: a partition's fields precede its records.
+            parts.push(FramePart::Head(buffer.slice(from..at)));
+            parts.push(FramePart::Records(records));
+            len += records.len;
+            from = at;
+        }
+        if from < buffer.len() {
+            parts.push(FramePart::Head(buffer.slice(from..)));
+        }
+        debug_assert!(len > FRAME_PREFIX_BYTES, "a frame is more than its prefix");
+        Self { parts, len }
     }
-    if from < buffer.len() {
-        parts.push(FramePart::Head(buffer.slice(from..)));
-    }
-    debug_assert!(len > FRAME_PREFIX_BYTES, "a frame is more than its prefix");
-    Ok(FetchFrame { parts, len })
 }
 
 struct WithTime<'a>(&'a FetchResponse, Option<LeaderTime>);

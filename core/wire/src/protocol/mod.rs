@@ -48,6 +48,7 @@ mod small_array;
 // Not a stable interface: tests generate requests from it.
 pub mod schema;
 mod schemas;
+mod share_fetch_response;
 mod sink;
 pub mod source_fetch;
 mod table;
@@ -82,6 +83,7 @@ pub use self::{
     },
     request::{DecodeLimits, Request, RequestBody, decode_request},
     response::{ResponseBody, encode_response},
+    share_fetch_response::encode_share_fetch_response,
     small_array::SmallArray,
 };
 

@@ -213,10 +213,7 @@ impl Files {
     ) {
         let result = match result {
             Ok(None) => return self.workers.submit([Job::Read(read)]),
-            Ok(Some(bytes)) => {
-                self.reads.on_cached(read.file, read.at, read.len);
-                Ok(OpResult::Data(bytes))
-            }
+            Ok(Some(bytes)) => Ok(OpResult::Data(bytes)),
             Err(error) => Err(fault(&error)),
         };
         let id = read.id;

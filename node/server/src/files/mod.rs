@@ -37,6 +37,7 @@ mod reading;
 mod reclaimer;
 mod reserve;
 mod source;
+mod spill;
 mod sync_set;
 mod syncing;
 mod table;
@@ -50,9 +51,10 @@ pub(crate) use lock::{access_remedy, ignores_case};
 pub(crate) use {
     copying::CopyThreads,
     creator::Ticket,
-    descriptors::{OpenFile, descriptors_share, is_shortage},
-    range::OpenRange,
+    descriptors::{OpenFile, descriptors_share},
+    range::{OpenRange, Unavailable},
     reserve::Space,
+    spill::{Counted, SpillArea},
     workers::Done,
 };
 
@@ -150,6 +152,11 @@ impl Files {
             buffers,
             locks,
         })
+    }
+
+    /// `memory_bytes_max` limits the records that wait in memory because the disk has no room for them.
+    pub(crate) fn spill_area(&self, memory_bytes_max: usize) -> SpillArea {
+        self.table.spill_area(memory_bytes_max)
     }
 
     pub(crate) const fn buffers(&self) -> &Buffers {
@@ -362,7 +369,6 @@ impl Files {
                 .open(file, path, create)
                 .map(|len| OpResult::Opened { len }),
             FileOp::Write { file, at, data } => self.write(file, at, &data).map(done),
-            FileOp::Read { file, .. } if op.reads_stamp() => self.stamp(file),
             FileOp::Read { file, at, len } => return self.read(id, file, at, len),
             FileOp::Truncate { file, len } => self.truncate(file, len).map(done),
             FileOp::Sync { files, dirs } => return self.sync(id, &files, &dirs),

@@ -1,85 +1,232 @@
-//! Pins the file ranges of unsent responses, and detects their truncation.
+//! The file ranges of unsent responses: pins their files, reads them without blocking, and detects their truncation.
 
 use std::{
+    cell::RefCell,
     io,
+    ops::Range,
+    os::unix::fs::FileExt,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use seedlog_core::{
     ids::ConnectionId,
-    storage::{FileId, FileRange, StorageFault},
+    storage::{FileRange, RangeError, RangeReader},
 };
 
 use super::{
     Files,
-    descriptors::OpenFile,
+    descriptors::{OpenFile, is_shortage},
     fault::fault,
     source::Source,
     workers::{Job, locked},
 };
+use crate::sys::fill_cached;
 
-/// How long bytes that were read count as cached. A wrong guess costs the event loop one disk read.
+/// One read of a verification. The buffer stays in the core's own cache.
+const VERIFIED_AT_ONCE: usize = 128 << 10;
+/// How much is verified before it is sent, and how much a worker reads at once. Fewer, larger sends cost less.
+const WINDOW_BYTES: usize = 1 << 20;
+
+/// How long bytes that were read count as cached. A wrong guess costs this thread one disk read.
 const CACHED_FOR: Duration = Duration::from_millis(100);
+/// After that time, this much is probed and sent at a time.
+const PROBED_BYTES: u64 = 256 << 10;
+/// The system reads ahead at least this much around a missing page.
+const PROBE_STEP: usize = 64 << 10;
+
+thread_local! {
+    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; VERIFIED_AT_ONCE]);
+}
 
 /// An unsent file range. It stays readable if the file is deleted.
 #[derive(Debug)]
 pub(crate) struct OpenRange {
-    /// For reporting a read error.
-    pub(crate) id: FileId,
-    pub(crate) source: Source,
-    /// Position of the next byte to send.
-    pub(crate) at: u64,
-    pub(crate) left: usize,
-    /// A worker has read the range into the page cache up to this position.
-    pub(crate) warm_up_to: u64,
-    /// When the whole range was read for its verification.
-    read_at: Option<Instant>,
+    reader: RangeReader,
+    source: Source,
+    /// What a worker has read into the page cache.
+    warm: Range<u64>,
+    verified_at: Option<Instant>,
     truncations: Arc<Truncations>,
     truncations_seen: u64,
 }
 
+/// Why a range yields no bytes now.
+#[derive(Debug)]
+pub(crate) enum Unavailable {
+    /// A worker must bring these bytes into the page cache first.
+    Cold {
+        source: Arc<OpenFile>,
+        at: u64,
+        len: usize,
+    },
+    /// The process has no descriptor left. That says nothing about the file.
+    NoDescriptor,
+    /// The file was deleted while descriptors were short.
+    Lost(io::Error),
+    Unreadable(RangeError),
+}
+
+impl From<RangeError> for Unavailable {
+    fn from(error: RangeError) -> Self {
+        Self::Unreadable(error)
+    }
+}
+
 impl OpenRange {
-    /// Returns whether no truncation has reached the unsent bytes. An I/O thread must check this after its read.
-    pub(crate) fn is_intact(&self) -> bool {
-        let left = u64::try_from(self.left).unwrap_or(u64::MAX);
-        self.truncations
-            .is_intact_since(self.truncations_seen, self.at.saturating_add(left))
+    pub(super) fn new(range: FileRange, source: Source, truncations: Arc<Truncations>) -> Self {
+        Self {
+            reader: RangeReader::new(range),
+            source,
+            warm: 0..0,
+            verified_at: None,
+            truncations_seen: truncations.count(),
+            truncations,
+        }
     }
 
-    /// Returns whether the range is in the page cache without a probe.
-    pub(crate) fn was_just_read(&self, now: impl FnOnce() -> Instant) -> bool {
-        self.read_at.is_some_and(|at| now() < at + CACHED_FOR)
+    pub(crate) const fn reader(&self) -> &RangeReader {
+        &self.reader
     }
 
+    pub(crate) fn error(&self, error: &io::Error) -> RangeError {
+        self.reader.error(Some(fault(error)))
+    }
+
+    /// Returns up to `bytes_max` verified bytes, and how many were read for them. There are none while a large batch is verified.
+    pub(crate) fn copy(&mut self, bytes_max: usize) -> Result<(Bytes, usize), Unavailable> {
+        let mut bytes = vec![0; self.unsent_within(bytes_max)];
+        let file = self.open()?;
+        let count = self.step(&file, |reader, read| reader.copy(&mut bytes, read))?;
+        let read_bytes = bytes.len();
+        bytes.truncate(count);
+        Ok((bytes.into(), read_bytes))
+    }
+
+    /// Returns the file, and the positions that may be sent from it without a wait for the disk. They are none if a window's work
+    /// has not reached the end of a large batch.
+    pub(crate) fn prepare(&mut self) -> Result<(Arc<OpenFile>, Range<u64>), Unavailable> {
+        let file = self.open()?;
+        if self.reader.verified().is_empty() {
+            self.verify(&file)?;
+        }
+        let Range { start, mut end } = self.reader.verified();
+
+        if self.verified_at.is_none_or(|at| at.elapsed() > CACHED_FOR) && start < end {
+            end = end.min(start + PROBED_BYTES);
+            self.step(&file, |_, read| {
+                let mut probes = (start..end).step_by(PROBE_STEP).chain([end - 1]);
+                probes.try_for_each(|at| read(at, &mut [0]))
+            })?;
+        } else if !self.is_intact() {
+            return Err(self.error(&io::ErrorKind::UnexpectedEof.into()).into());
+        }
+        Ok((file, start..end))
+    }
+
+    /// Records that bytes of [`Self::prepare`] were sent.
     pub(crate) fn advance(&mut self, count: usize) {
-        self.at = self
-            .at
-            .saturating_add(u64::try_from(count).unwrap_or(u64::MAX));
-        self.left = self.left.saturating_sub(count);
+        self.reader.advance(count);
+    }
+
+    fn verify(&mut self, file: &Arc<OpenFile>) -> Result<(), Unavailable> {
+        self.verified_at = Some(Instant::now());
+        // One more step, because each may end before a header.
+        for _ in 0..=WINDOW_BYTES / VERIFIED_AT_ONCE {
+            BUFFER.with_borrow_mut(|buffer| {
+                self.step(file, |reader, read| reader.verify(buffer, read))
+            })?;
+            if self.reader.verified() == self.reader.unsent() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lends the reader a read function that does not wait for the disk.
+    fn step<T>(
+        &mut self,
+        file: &Arc<OpenFile>,
+        work: impl FnOnce(
+            &mut RangeReader,
+            &mut dyn FnMut(u64, &mut [u8]) -> Result<(), Unavailable>,
+        ) -> Result<T, Unavailable>,
+    ) -> Result<T, Unavailable> {
+        let (range_end, mut failure) = (self.reader.unsent().end, self.reader.error(None));
+        work(&mut self.reader, &mut |at, bytes| {
+            // Some file systems cannot tell what is cached, and a file that has shrunk never is. After a worker's read, a blocking
+            // one makes progress in both cases.
+            let mut is_read =
+                match self.warm.start <= at && at + bytes.len() as u64 <= self.warm.end {
+                    true => file.read_exact_at(bytes, at).map(|()| true),
+                    false => fill_cached(file, at, bytes),
+                };
+            // After the read, because the event loop may truncate the file meanwhile.
+            if !(self.truncations).is_intact_since(self.truncations_seen, range_end) {
+                is_read = Err(io::ErrorKind::UnexpectedEof.into());
+            }
+
+            let is_read = is_read.map_err(|error| {
+                failure.fault = Some(fault(&error));
+                failure
+            })?;
+            if is_read {
+                return Ok(());
+            }
+            let len =
+                usize::try_from(range_end - at).map_or(WINDOW_BYTES, |it| it.min(WINDOW_BYTES));
+            // A window extends the one before it, because a step starts again from its first read.
+            let is_next = (self.warm.start..=self.warm.end + PROBE_STEP as u64).contains(&at);
+            let start = if is_next && !self.warm.is_empty() {
+                self.warm.start
+            } else {
+                at
+            };
+            self.warm = start..at + len as u64;
+            let source = Arc::clone(file);
+            Err(Unavailable::Cold { source, at, len })
+        })
+    }
+
+    #[cfg(test)]
+    pub(super) const fn source(&self) -> &Source {
+        &self.source
+    }
+
+    /// Returns whether no truncation has reached the unsent bytes.
+    pub(super) fn is_intact(&self) -> bool {
+        (self.truncations).is_intact_since(self.truncations_seen, self.reader.unsent().end)
+    }
+
+    fn unsent_within(&self, bytes_max: usize) -> usize {
+        let Range { start, end } = self.reader.unsent();
+        usize::try_from(end - start).map_or(bytes_max, |len| len.min(bytes_max))
+    }
+
+    fn open(&self) -> Result<Arc<OpenFile>, Unavailable> {
+        self.source.open().map_err(|error| match error.kind() {
+            _ if is_shortage(&error) => Unavailable::NoDescriptor,
+            io::ErrorKind::ConnectionAborted => Unavailable::Lost(error),
+            _ => self.error(&error).into(),
+        })
     }
 }
 
 impl Files {
     /// Pins a range that a response refers to.
-    pub(crate) fn resolve(&mut self, range: &FileRange) -> Result<OpenRange, StorageFault> {
-        let source = self
-            .table
-            .source(range.file)
-            .map_err(|error| fault(&error))?;
-        let entry = self.table.entry(range.file);
-        let truncations = entry.map(|entry| Arc::clone(&entry.truncations));
-        let truncations = truncations.ok_or_else(|| fault(&io::ErrorKind::NotFound.into()))?;
-        Ok(OpenRange {
-            id: range.file,
-            source,
-            at: range.at,
-            left: usize::try_from(range.len).unwrap_or(usize::MAX),
-            warm_up_to: 0,
-            read_at: self.reads.covers(range).then(Instant::now),
-            truncations_seen: truncations.count(),
-            truncations,
-        })
+    pub(crate) fn resolve(&mut self, range: FileRange) -> Result<OpenRange, RangeError> {
+        let pinned = self.table.source(range.file).and_then(|source| {
+            let entry = self
+                .table
+                .entry(range.file)
+                .ok_or(io::ErrorKind::NotFound)?;
+            Ok((source, Arc::clone(&entry.truncations)))
+        });
+        match pinned {
+            Ok((source, truncations)) => Ok(OpenRange::new(range, source, truncations)),
+            Err(error) => Err(RangeReader::new(range).error(Some(fault(&error)))),
+        }
     }
 
     /// Has a worker bring bytes into the page cache for a connection.

@@ -1,9 +1,9 @@
 //! Reads files: on the event loop or an I/O thread from the page cache, and otherwise on a worker.
 
-use std::{fs::File, io, ops::Range, os::unix::fs::MetadataExt, time::Duration};
+use std::{fs::File, io, time::Duration};
 
 use bytes::Bytes;
-use seedlog_core::storage::{FileId, FileRange, OpId, OpResult, Owner};
+use seedlog_core::storage::{FileId, OpId, OpResult, Owner};
 
 use super::{
     Files,
@@ -19,20 +19,6 @@ pub(super) struct TurnReads {
     unseen: usize,
     /// The budget is used up, so further reads go to workers.
     is_over: bool,
-    /// The large reads that the page cache has served.
-    cached: Vec<(FileId, Range<u64>)>,
-}
-
-impl TurnReads {
-    pub(super) fn on_cached(&mut self, file: FileId, at: u64, len: usize) {
-        self.cached.push((file, at..at + len as u64));
-    }
-
-    pub(super) fn covers(&self, range: &FileRange) -> bool {
-        let end = range.at.saturating_add(range.len.into());
-        let mut reads = self.cached.iter();
-        reads.any(|(file, read)| *file == range.file && read.start <= range.at && end <= read.end)
-    }
 }
 
 impl Files {
@@ -62,13 +48,6 @@ impl Files {
         } else {
             TURN_MAX_AT_START
         }
-    }
-
-    /// Unlike the modification time, the change time cannot be set back.
-    pub(super) fn stamp(&mut self, file: FileId) -> io::Result<OpResult> {
-        let metadata = self.table.handle(file)?.metadata()?;
-        let stamp = metadata.ctime() << 30 | metadata.ctime_nsec();
-        Ok(OpResult::Data(Bytes::copy_from_slice(&stamp.to_be_bytes())))
     }
 
     /// Returns `None` if the read was submitted to another thread.
@@ -113,10 +92,6 @@ impl Files {
         {
             match self.read_cached(&source, at, len) {
                 Ok(None) => {}
-                Ok(Some(bytes)) if len > SMALL_READ_BYTES_MAX => {
-                    self.reads.on_cached(file, at, len);
-                    return Some(Ok(OpResult::Data(bytes)));
-                }
                 known => return known.transpose().map(|bytes| bytes.map(OpResult::Data)),
             }
         }
@@ -151,8 +126,7 @@ impl Files {
     }
 }
 
-/// Larger reads go to a worker even if cached: copying this much takes 0.2 ms, which justifies a wake-up. A typical consumer fetch
-/// of just over 1 MiB stays inline.
+/// Larger reads go to a worker even if cached: copying this much takes 0.2 ms, which justifies a wake-up.
 const INLINE_READ_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The largest read that gets its own allocation and skips the file length check.

@@ -2,11 +2,7 @@
 
 use std::io;
 
-use seedlog_core::{
-    broker::Call,
-    ids::ConnectionId,
-    storage::{FileId, StorageFault},
-};
+use seedlog_core::{broker::Call, ids::ConnectionId, storage::RangeError};
 
 use super::{Shard, connection::Location};
 
@@ -32,14 +28,15 @@ impl Shard {
         self.drop_connection(id);
     }
 
-    /// Closes a connection whose response cannot be read from disk; the peer would otherwise wait forever.
-    pub(super) fn on_unreadable(&mut self, id: ConnectionId, file: FileId, fault: StorageFault) {
+    /// Closes a connection whose response cannot be completed; the peer would otherwise wait forever.
+    pub(super) fn on_unreadable(&mut self, id: ConnectionId, error: RangeError) {
+        let fault =
+            (error.fault).map_or_else(|| "a batch is corrupt".to_owned(), |it| it.to_string());
         tracing::warn!(%fault, connection = id.0, "closed connection: cannot read the records of a Fetch response");
         if self.remove(id) {
             self.machine.call(self.now, Call::Closed { connection: id });
         }
-        self.machine
-            .call(self.now, Call::RangeUnreadable { file, fault });
+        self.machine.call(self.now, Call::RangeUnreadable(error));
     }
 
     /// Closes a connection whose peer has disconnected or misbehaved.

@@ -329,11 +329,13 @@ impl Shard {
         let queued = match &mut connection.location {
             Location::Thread(thread) => {
                 thread.on_frame(frame.len(), &self.threads, self.now.instant);
-                thread.send(frame, &mut self.files)
+                thread.send(frame, &mut self.files, &self.spill_area)
             }
             Location::Loop(socket) => {
-                let queued = socket.outbound.push(frame, &mut self.files);
-                if self.threads.is_large(socket.outbound.bytes()) {
+                let queued = socket
+                    .outbound
+                    .push(frame, &mut self.files, &self.spill_area);
+                if self.threads.is_large_response(socket.outbound.bytes()) {
                     connection.is_busy = true;
                     if self.current != Some(id) {
                         connection.wake();
@@ -345,8 +347,8 @@ impl Shard {
                 queued
             }
         };
-        if let Err((file, fault)) = queued {
-            self.on_unreadable(id, file, fault);
+        if let Err(error) = queued {
+            self.on_unreadable(id, error);
         }
     }
 
@@ -419,8 +421,8 @@ impl Shard {
                 tracing::debug!(%error, connection = id.0, "connection failed");
                 self.drop_connection(id);
             }
-            Flushed::Unreadable(file, fault) => {
-                self.on_unreadable(id, file, fault);
+            Flushed::Unreadable(error) => {
+                self.on_unreadable(id, error);
                 self.process_effects();
             }
         }

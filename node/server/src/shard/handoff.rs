@@ -18,7 +18,7 @@ use seedlog_core::{
     broker::Call,
     ids::ConnectionId,
     protocol::FrameStage,
-    storage::{FileId, Frame, StorageFault},
+    storage::{Frame, RangeError},
     time::Instant,
 };
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -32,7 +32,7 @@ use super::{
         self, Command, FRAMES_IN_TRANSIT_MAX, Outcome, Reason, Report, Reporter, Returned, Task,
     },
 };
-use crate::files::Files;
+use crate::files::{Files, SpillArea};
 
 /// A connection without a large frame for this long returns to the event loop.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
@@ -69,9 +69,10 @@ impl OnThread {
         &mut self,
         frame: Frame,
         files: &mut Files,
-    ) -> Result<(), (FileId, StorageFault)> {
+        spill_area: &Arc<SpillArea>,
+    ) -> Result<(), RangeError> {
         let mut response = Outbound::default();
-        response.push(frame, files)?;
+        response.push(frame, files, spill_area)?;
         self.send_queue(response);
         Ok(())
     }

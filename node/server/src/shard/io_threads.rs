@@ -38,17 +38,21 @@ impl ThreadSettings {
     }
 
     fn io_threads_on(self, cores: usize) -> usize {
-        let default = (cores / 2 + 1).min(DEFAULT_THREADS_MAX);
-        let threads = self.threads.unwrap_or(default);
-        threads.min(cores).saturating_sub(1)
+        match self.threads {
+            Some(threads) => threads.min(cores).saturating_sub(1),
+            None if cores == 1 => 0,
+            // The event loop only plans a backlog's fetches, so it needs no core of its own.
+            None => cores.min(DEFAULT_THREADS_MAX),
+        }
     }
 
-    /// On two cores the kernel needs the second for the same bytes, so by default only decompression is worth a hand-off.
+    /// On two cores the kernel needs the second for the same bytes, so by default only the broker's own work on them is worth a
+    /// hand-off.
     const fn policy_on(self, cores: usize) -> Policy {
         match self.threads {
             Some(1) => Policy::Never,
             _ if cores == 1 => Policy::Never,
-            None if cores == 2 => Policy::ForDecompression,
+            None if cores == 2 => Policy::ForComputation,
             _ => Policy::ForLargeTransfers,
         }
     }
@@ -65,7 +69,8 @@ fn cores() -> usize {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Policy {
     Never,
-    ForDecompression,
+    /// Decompression, and the verification of large responses.
+    ForComputation,
     ForLargeTransfers,
 }
 
@@ -102,22 +107,32 @@ impl IoThreads {
         !matches!(self.policy, Policy::Never)
     }
 
-    /// Returns whether a read or a response of this size moves its connection to a thread.
+    /// Returns whether a read of this size moves its connection to a thread.
     pub(super) const fn is_large(&self, bytes: usize) -> bool {
         bytes >= self.handoff_bytes_min && matches!(self.policy, Policy::ForLargeTransfers)
+    }
+
+    /// Returns whether this many unsent bytes do.
+    pub(super) const fn is_large_response(&self, bytes: usize) -> bool {
+        match self.policy {
+            Policy::Never => false,
+            // A consumer at the end of a log would only gain latency.
+            Policy::ForComputation => bytes / 8 >= self.handoff_bytes_min,
+            Policy::ForLargeTransfers => bytes >= self.handoff_bytes_min,
+        }
     }
 
     /// Returns whether a request moves its connection to a thread although its size alone does not.
     pub(super) fn is_costly(&self, frame: &Bytes) -> bool {
         let bytes_min = self.handoff_bytes_min / 2;
-        self.policy == Policy::ForDecompression
+        self.policy == Policy::ForComputation
             && frame.len() >= bytes_min
             && CheckedFrame::decode(frame, bytes_min).is_some()
     }
 
-    /// Returns whether the event loop decompresses too. It would otherwise be idle while a lone thread does all the work.
+    /// Returns whether the event loop decompresses too. On two cores, one would otherwise be idle beside a lone producer.
     pub(super) const fn shares_decompression(&self) -> bool {
-        self.count == 1
+        self.count == 1 || matches!(self.policy, Policy::ForComputation)
     }
 
     /// Returns the size of the frames that keep a connection on its thread. It is lower, so that a connection does not move back
@@ -203,11 +218,11 @@ mod tests {
     #[test]
     fn default_follows_the_cores() {
         let counts = [1, 2, 3, 4, 8, 14, 64].map(|cores| io_threads(None, cores));
-        assert_eq!(counts, [0, 1, 1, 2, 4, 7, 7]);
+        assert_eq!(counts, [0, 2, 3, 4, 8, 8, 8]);
     }
 
     #[test]
-    fn two_cores_hand_off_only_decompression_unless_the_threads_are_set() {
+    fn two_cores_hand_off_only_computation_unless_the_threads_are_set() {
         let cases = [
             (None, 1),
             (Some(3), 1),
@@ -224,7 +239,7 @@ mod tests {
             .policy_on(cores)
         });
         assert_eq!(policies[..3], [Policy::Never; 3]);
-        assert_eq!(policies[3], Policy::ForDecompression);
+        assert_eq!(policies[3], Policy::ForComputation);
         assert_eq!(policies[4..], [Policy::ForLargeTransfers; 2]);
     }
 

@@ -4,7 +4,9 @@
 //! the responses. A small request never changes threads, because a wake-up costs more than handling it. Each connection is a local
 //! task that borrows the shard for one turn, never across an await.
 
-use std::{cell::RefCell, io, panic::resume_unwind, rc::Rc, task::Waker, time::Duration};
+use std::{
+    cell::RefCell, io, panic::resume_unwind, rc::Rc, sync::Arc, task::Waker, time::Duration,
+};
 
 use rustc_hash::FxHashMap;
 use seedlog_core::{
@@ -17,7 +19,7 @@ use seedlog_core::{
 
 use crate::{
     Clock,
-    files::{Done, Files},
+    files::{Done, Files, SpillArea},
     machine::Machine,
     monitor::Monitor,
     tls::NodeSecurity,
@@ -95,6 +97,8 @@ pub fn serve(
         clock,
         now: clock.now(),
         machine,
+        // As much as the budget has for responses.
+        spill_area: Arc::new(resources.files.spill_area(limits.partial_bytes_max / 2)),
         files: resources.files,
         limits: Limits {
             connections_max,
@@ -163,6 +167,7 @@ struct Shard {
     now: Now,
     machine: Box<dyn Machine>,
     files: Files,
+    spill_area: Arc<SpillArea>,
     limits: Limits,
     /// The descriptor budget for connections.
     connections_room: usize,
@@ -418,17 +423,13 @@ impl Shard {
                 else {
                     return;
                 };
-                match result {
-                    Ok(()) => {
-                        socket.outbound.on_warm();
-                        self.mark_dirty(id);
+                match (socket.outbound.on_warm(), result) {
+                    (Some(mut error), Err(fault)) => {
+                        error.fault = Some(fault);
+                        self.on_unreadable(id, error);
+                        self.process_effects();
                     }
-                    Err(fault) => {
-                        if let Some(file) = socket.outbound.first_file() {
-                            self.on_unreadable(id, file, fault);
-                            self.process_effects();
-                        }
-                    }
+                    _ => self.mark_dirty(id),
                 }
             }
         }

@@ -3,37 +3,43 @@
 use std::{
     collections::VecDeque,
     io::{self, IoSlice},
-    os::unix::fs::FileExt,
+    mem,
     sync::Arc,
-    time::Instant,
 };
 
 use bytes::{Buf, Bytes};
-use seedlog_core::storage::{FileId, FileRange, Frame, Part, StorageFault};
+use seedlog_core::storage::{Frame, Part, RangeError};
 use tokio::{io::Interest, net::TcpStream};
 
 use crate::{
-    files::{Files, OpenFile, OpenRange, fault, is_shortage},
-    sys::{self, fill_cached},
+    files::{Counted, Files, OpenFile, OpenRange, SpillArea, Unavailable},
+    sys,
     tls::{RECORDS_BYTES_MAX, Tls},
 };
 
+/// Its size does not depend on the records that wait: they are read as the socket takes them.
 #[derive(Debug, Default)]
 pub(super) struct Outbound {
     pieces: VecDeque<Piece>,
     bytes: usize,
-    /// A worker brings the first range into the page cache.
-    warming: bool,
+    /// A worker brings a range into the page cache. This is the error to report if it fails.
+    warming: Option<RangeError>,
     /// The next send does not rely on the runtime's knowledge that the socket is full.
     is_probing: bool,
-    /// The first range could not be opened. The next probe tries again.
+    /// A range could not be opened. The next probe tries again.
     lacks_descriptor: bool,
+    /// Set while there may be a [`Piece::Downloaded`].
+    spill_area: Option<Arc<SpillArea>>,
+    /// What the downloads take of the spill area.
+    spilled: Vec<Counted>,
 }
 
 #[derive(Debug)]
 enum Piece {
     Bytes(Bytes),
-    Range(OpenRange),
+    /// Bytes that must not wait in memory.
+    Downloaded(Bytes),
+    Range(Box<OpenRange>),
 }
 
 #[derive(Debug)]
@@ -51,8 +57,8 @@ pub(super) enum Flushed {
     },
     /// The peer is gone.
     Gone(io::Error),
-    /// A queued file range cannot be read.
-    Unreadable(FileId, StorageFault),
+    /// A queued file range is unreadable or corrupt.
+    Unreadable(RangeError),
 }
 
 impl Outbound {
@@ -61,17 +67,27 @@ impl Outbound {
         &mut self,
         frame: Frame,
         files: &mut Files,
-    ) -> Result<(), (FileId, StorageFault)> {
-        match frame {
-            Frame::Whole(bytes) => self.push_bytes(bytes),
-            Frame::Parts(parts) => {
-                for part in parts {
-                    match part {
-                        Part::Bytes(bytes) => self.push_bytes(bytes),
-                        Part::File(range) => self.push_range(&range, files)?,
-                    }
-                }
+        spill_area: &Arc<SpillArea>,
+    ) -> Result<(), RangeError> {
+        self.bytes = self.bytes.saturating_add(frame.len());
+        let parts = match frame {
+            Frame::Whole(bytes) => {
+                self.pieces
+                    .extend((!bytes.is_empty()).then_some(Piece::Bytes(bytes)));
+                return Ok(());
             }
+            Frame::Parts(parts) => parts,
+        };
+        for part in parts.into_iter().filter(|it| !it.is_empty()) {
+            let piece = match part {
+                Part::Bytes(bytes) => Piece::Bytes(bytes),
+                Part::File(range) => Piece::Range(Box::new(files.resolve(range)?)),
+                Part::Downloaded(bytes) => {
+                    self.spill_area = Some(Arc::clone(spill_area));
+                    Piece::Downloaded(bytes)
+                }
+            };
+            self.pieces.push_back(piece);
         }
         Ok(())
     }
@@ -88,25 +104,21 @@ impl Outbound {
     pub(super) fn append(&mut self, mut later: Self) {
         self.pieces.append(&mut later.pieces);
         self.bytes = self.bytes.saturating_add(later.bytes);
+        self.spill_area = self.spill_area.take().or(later.spill_area);
+        self.spilled.append(&mut later.spilled);
     }
 
     pub(super) const fn is_warming(&self) -> bool {
-        self.warming
+        self.warming.is_some()
     }
 
     pub(super) const fn waits_for_file(&self) -> bool {
-        self.warming || self.lacks_descriptor
+        self.is_warming() || self.lacks_descriptor
     }
 
-    pub(super) fn first_file(&self) -> Option<FileId> {
-        match self.pieces.front() {
-            Some(Piece::Range(range)) => Some(range.id),
-            Some(Piece::Bytes(_)) | None => None,
-        }
-    }
-
-    pub(super) const fn on_warm(&mut self) {
-        self.warming = false;
+    /// Ends the wait for a worker. Returns the error to report if its read has failed.
+    pub(super) const fn on_warm(&mut self) -> Option<RangeError> {
+        self.warming.take()
     }
 
     pub(super) const fn probe(&mut self) {
@@ -114,20 +126,36 @@ impl Outbound {
     }
 
     /// Sends until the socket is full or the turn's budget is used up.
-    pub(super) fn flush(&mut self, stream: &TcpStream, mut tls: Option<&mut Tls>) -> Flushed {
+    pub(super) fn flush(&mut self, stream: &TcpStream, tls: Option<&mut Tls>) -> Flushed {
+        let flushed = self.send_share(stream, tls).err().unwrap_or(Flushed::All);
+        match flushed {
+            Flushed::All => {
+                self.spill_area = None;
+                self.spilled.clear();
+            }
+            Flushed::Blocked | Flushed::Cold { .. } => {
+                if let Some(Err(error)) = self.spill_area.take().map(|area| self.spill(&area)) {
+                    tracing::warn!(%error, "closed connection: its records from the object store fit neither on the disk nor in memory (seedlog.memory.budget.bytes)");
+                    return Flushed::Gone(error);
+                }
+            }
+            Flushed::Share | Flushed::Gone(_) | Flushed::Unreadable(_) => {}
+        }
+        flushed
+    }
+
+    fn send_share(&mut self, stream: &TcpStream, mut tls: Option<&mut Tls>) -> Result<(), Flushed> {
         let mut share = SHARE_BYTES;
         self.lacks_descriptor = false;
-        loop {
-            if self.warming {
-                return Flushed::Blocked;
+        while !self.pieces.is_empty() {
+            if self.is_warming() {
+                return Err(Flushed::Blocked);
             }
-            if self.pieces.is_empty() {
-                return Flushed::All;
-            }
-            self.copy_small_ranges();
             if share == 0 {
-                return Flushed::Share;
+                return Err(Flushed::Share);
             }
+
+            self.copy_ranges(tls.is_some(), &mut share)?;
             let sent = match &self.pieces[0] {
                 Piece::Bytes(only) if self.pieces.len() == 1 => {
                     let slices = [IoSlice::new(only)];
@@ -136,47 +164,27 @@ impl Outbound {
                     });
                     sent.inspect(|sent| self.advance(*sent))
                 }
-                Piece::Bytes(_) => self.send_bytes(stream, tls.as_deref_mut()),
-                Piece::Range(_) if tls.is_some() => match self.read_range() {
-                    Ok(()) => continue,
-                    Err(stopped) => return stopped,
-                },
-                Piece::Range(_) => match self.send_range(stream, share) {
-                    Ok(sent) => sent,
-                    Err(stopped) => return stopped,
-                },
+                Piece::Bytes(_) | Piece::Downloaded(_) => {
+                    self.send_bytes(stream, tls.as_deref_mut())
+                }
+                // Its copy has taken the rest of the share.
+                Piece::Range(range) if is_copied(range, tls.is_some()) => continue,
+                Piece::Range(_) => self.send_range(stream)?,
             };
+
             match sent {
-                Ok(0) => return Flushed::Gone(io::ErrorKind::WriteZero.into()),
+                Ok(0) => return Err(Flushed::Gone(io::ErrorKind::WriteZero.into())),
                 Ok(sent) => {
                     self.bytes = self.bytes.saturating_sub(sent);
                     share = share.saturating_sub(sent);
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Flushed::Blocked,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Err(Flushed::Blocked);
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Flushed::Gone(error),
+                Err(error) => return Err(Flushed::Gone(error)),
             }
         }
-    }
-
-    fn push_bytes(&mut self, bytes: Bytes) {
-        if !bytes.is_empty() {
-            self.bytes = self.bytes.saturating_add(bytes.len());
-            self.pieces.push_back(Piece::Bytes(bytes));
-        }
-    }
-
-    fn push_range(
-        &mut self,
-        range: &FileRange,
-        files: &mut Files,
-    ) -> Result<(), (FileId, StorageFault)> {
-        if range.len == 0 {
-            return Ok(());
-        }
-        let open = files.resolve(range).map_err(|fault| (range.file, fault))?;
-        self.bytes = self.bytes.saturating_add(open.left);
-        self.pieces.push_back(Piece::Range(open));
         Ok(())
     }
 
@@ -185,13 +193,12 @@ impl Outbound {
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let mut count = 0;
         let mut more = false;
-        for piece in &self.pieces {
+        for piece in self.pieces.iter().take(SLICES_MAX) {
             match piece {
-                Piece::Bytes(bytes) if count < SLICES_MAX => {
+                Piece::Bytes(bytes) | Piece::Downloaded(bytes) => {
                     slices[count] = IoSlice::new(bytes);
                     count += 1;
                 }
-                Piece::Bytes(_) => break,
                 Piece::Range(_) => {
                     // Avoids a separate packet for the header that precedes a range.
                     more = true;
@@ -207,7 +214,7 @@ impl Outbound {
     }
 
     fn advance(&mut self, mut sent: usize) {
-        while let Some(Piece::Bytes(bytes)) = self.pieces.front_mut() {
+        while let Some(Piece::Bytes(bytes) | Piece::Downloaded(bytes)) = self.pieces.front_mut() {
             if sent < bytes.len() {
                 bytes.advance(sent);
                 return;
@@ -217,146 +224,121 @@ impl Outbound {
         }
     }
 
-    /// Replaces small cached ranges with their bytes, so that one call sends them with the adjacent pieces.
-    fn copy_small_ranges(&mut self) {
-        let mut copied = 0;
-        for piece in self.pieces.iter_mut().take(SLICES_MAX) {
-            let Piece::Range(range) = piece else {
-                continue;
-            };
-            if range.left > COPIED_BYTES_MAX || copied > CHUNK_BYTES {
-                return;
-            }
-            let mut bytes = vec![0; range.left];
-            copied += bytes.len();
-            match (range.source.open()).and_then(|file| fill_cached(&file, range.at, &mut bytes)) {
-                Ok(true) if range.is_intact() => *piece = Piece::Bytes(Bytes::from(bytes)),
-                // The error recurs, and is handled, when the range is sent.
-                Ok(_) | Err(_) => return,
-            }
-        }
-    }
-
-    /// Sends the first range zero-copy, in chunks, so that a connection neither blocks on the disk nor monopolises the thread.
-    ///
-    /// Sent bytes reference the file's pages until the peer has read them. A truncation leaves whole dropped pages unchanged, but
-    /// zeroes the rest of the new last page. The peer may thus receive zeros in a truncated batch, which fails its CRC.
-    fn send_range(
-        &mut self,
-        stream: &TcpStream,
-        share: usize,
-    ) -> Result<io::Result<usize>, Flushed> {
-        let Some(Piece::Range(range)) = self.pieces.front_mut() else {
-            return Ok(Ok(0));
-        };
-        if !range.is_intact() {
-            let fault = fault(&io::ErrorKind::UnexpectedEof.into());
-            return Err(Flushed::Unreadable(range.id, fault));
-        }
-        let unreadable =
-            |range: &OpenRange, error: &io::Error| Flushed::Unreadable(range.id, fault(error));
-        let source = open(range, &mut self.lacks_descriptor)?;
-        let is_large = range.left > COPIED_BYTES_MAX;
-        let was_just_read = is_large && range.was_just_read(Instant::now);
-        let chunk = match usize::try_from(range.warm_up_to.saturating_sub(range.at)) {
-            _ if was_just_read => range.left,
-            // After a partial send, the rest of the chunk needs no second read by a worker.
-            Ok(warm) if warm > 0 && is_large => warm,
-            _ => range.left.min(CHUNK_BYTES),
-        };
-        let chunk_end = range
-            .at
-            .saturating_add(u64::try_from(chunk).unwrap_or(u64::MAX));
-        let is_warm = was_just_read || chunk_end <= range.warm_up_to;
-        if is_large
-            && (is_warm
-                || is_cached(&source, range.at, chunk)
-                    .map_err(|error| unreadable(range, &error))?)
-        {
-            let sent = attempt(stream, &mut self.is_probing, || {
-                sys::send_file(stream, &source, range.at, chunk.min(share))
-            });
-            return match sent {
-                Ok(0) => Err(unreadable(range, &io::ErrorKind::UnexpectedEof.into())),
-                Ok(sent) => {
-                    range.advance(sent);
-                    if range.left == 0 {
-                        self.pieces.pop_front();
-                    }
-                    Ok(Ok(sent))
+    /// Replaces the start of the ranges that are not sent from their files by its bytes, up to about one call's worth.
+    fn copy_ranges(&mut self, is_tls: bool, share: &mut usize) -> Result<(), Flushed> {
+        let (mut index, mut loaded) = (0, 0);
+        while index < SLICES_MAX && loaded < COPY_BYTES && *share > 0 {
+            let range = match self.pieces.get_mut(index) {
+                Some(Piece::Range(range)) if is_copied(range, is_tls) => range,
+                Some(Piece::Bytes(bytes) | Piece::Downloaded(bytes)) => {
+                    (index, loaded) = (index + 1, loaded + bytes.len());
+                    continue;
                 }
-                Err(error) if is_of_file(&error) => Err(unreadable(range, &error)),
-                Err(error) => Ok(Err(error)),
+                Some(Piece::Range(_)) | None => break,
             };
-        }
-        if is_warm {
-            // A worker has just read these bytes, so either the file has shrunk or memory is very short. A blocking read makes
-            // progress in both cases.
-            return self.send_uncached(&source);
-        }
-        range.warm_up_to = chunk_end;
-        self.warming = true;
-        Err(Flushed::Cold {
-            source,
-            at: range.at,
-            len: chunk,
-        })
-    }
 
-    /// Replaces the start of the range at the front by its bytes, for encryption.
-    fn read_range(&mut self) -> Result<(), Flushed> {
-        let Some(Piece::Range(range)) = self.pieces.front_mut() else {
-            unreachable!("the front piece is a range");
-        };
-        let source = open(range, &mut self.lacks_descriptor)?;
-        let mut bytes = vec![0; range.left.min(RECORDS_BYTES_MAX)];
-        let mut is_read = if range.at + bytes.len() as u64 <= range.warm_up_to {
-            source.read_exact_at(&mut bytes, range.at).map(|()| true)
-        } else {
-            fill_cached(&source, range.at, &mut bytes)
-        };
-        if !range.is_intact() {
-            is_read = Err(io::ErrorKind::UnexpectedEof.into());
+            let (bytes, read_bytes) = match range.copy(COPY_BYTES) {
+                Ok(copied) => copied,
+                Err(reason) => return Err(self.on_unavailable(index, reason)),
+            };
+            // The send counts the rest.
+            *share = share.saturating_sub(read_bytes - bytes.len());
+            if range.reader().left() == 0 {
+                self.pieces[index] = Piece::Bytes(bytes);
+            } else if !bytes.is_empty() {
+                self.pieces.insert(index, Piece::Bytes(bytes));
+            }
         }
-        if !is_read.map_err(|error| Flushed::Unreadable(range.id, fault(&error)))? {
-            let (at, len) = (range.at, range.left.min(CHUNK_BYTES));
-            range.warm_up_to = at + len as u64;
-            self.warming = true;
-            return Err(Flushed::Cold { source, at, len });
-        }
-        range.advance(bytes.len());
-        if range.left == 0 {
-            self.pieces.pop_front();
-        }
-        self.pieces.push_front(Piece::Bytes(Bytes::from(bytes)));
         Ok(())
     }
 
-    fn send_uncached(&mut self, source: &OpenFile) -> Result<io::Result<usize>, Flushed> {
-        let Some(Piece::Range(range)) = self.pieces.front() else {
-            return Ok(Ok(0));
+    /// Verifies the next window of the first range, and sends it without a copy.
+    ///
+    /// Sent bytes reference the file's pages until the peer has read them. A truncation leaves whole dropped pages unchanged, but
+    /// zeroes the rest of the new last page. The peer may thus receive zeros in a truncated batch, which fails its CRC.
+    fn send_range(&mut self, stream: &TcpStream) -> Result<io::Result<usize>, Flushed> {
+        let Some(Piece::Range(range)) = self.pieces.front_mut() else {
+            unreachable!("the front piece is a range");
         };
-        let mut bytes = vec![0; range.left];
-        match source.read_exact_at(&mut bytes, range.at) {
-            Ok(()) => {
-                self.pieces[0] = Piece::Bytes(Bytes::from(bytes));
-                Ok(Err(io::ErrorKind::Interrupted.into()))
-            }
-            Err(error) => Err(Flushed::Unreadable(range.id, fault(&error))),
+        let (file, positions) = match range.prepare() {
+            Ok(prepared) => prepared,
+            Err(reason) => return Err(self.on_unavailable(0, reason)),
+        };
+        if positions.is_empty() {
+            return Err(Flushed::Share);
         }
+
+        let len = usize::try_from(positions.end - positions.start).expect("it is part of a frame");
+        let sent = attempt(stream, &mut self.is_probing, || {
+            sys::send_file(stream, &file, positions.start, len)
+        });
+        match sent {
+            Ok(0) => Err(Flushed::Unreadable(
+                range.error(&io::ErrorKind::UnexpectedEof.into()),
+            )),
+            Ok(sent) => {
+                range.advance(sent);
+                if range.reader().left() == 0 {
+                    self.pieces.pop_front();
+                }
+                Ok(Ok(sent))
+            }
+            Err(error) if is_of_file(&error) => Err(Flushed::Unreadable(range.error(&error))),
+            Err(error) => Ok(Err(error)),
+        }
+    }
+
+    fn on_unavailable(&mut self, index: usize, reason: Unavailable) -> Flushed {
+        match (reason, &self.pieces[index]) {
+            (Unavailable::Cold { source, at, len }, Piece::Range(range)) => {
+                self.warming = Some(range.reader().error(None));
+                Flushed::Cold { source, at, len }
+            }
+            (Unavailable::Cold { .. }, _) => unreachable!("only a range is read"),
+            (Unavailable::NoDescriptor, _) => {
+                self.lacks_descriptor = true;
+                Flushed::Blocked
+            }
+            (Unavailable::Lost(error), _) => Flushed::Gone(error),
+            (Unavailable::Unreadable(error), _) => Flushed::Unreadable(error),
+        }
+    }
+
+    /// Replaces the downloaded pieces, each of which pins a whole block of the cache.
+    fn spill(&mut self, area: &SpillArea) -> io::Result<()> {
+        let downloads = Vec::from_iter(self.pieces.iter().filter_map(|piece| match piece {
+            Piece::Downloaded(bytes) => Some(bytes),
+            Piece::Bytes(_) | Piece::Range(_) => None,
+        }));
+        let bytes: usize = downloads.iter().map(|it| it.len()).sum();
+
+        let mut ranges = Vec::new().into_iter();
+        match (bytes > COPY_BYTES).then(|| area.write(&downloads)) {
+            None => {}
+            Some(Ok((written, counted))) => {
+                ranges = written.into_iter();
+                self.spilled.extend(counted);
+            }
+            Some(Err(error)) => self.spilled.push(area.keep(bytes).ok_or(error)?),
+        }
+
+        for piece in &mut self.pieces {
+            if let Piece::Downloaded(bytes) = piece {
+                *piece = match ranges.next() {
+                    Some(range) => Piece::Range(Box::new(range)),
+                    None => Piece::Bytes(Bytes::copy_from_slice(bytes)),
+                };
+            }
+        }
+        Ok(())
     }
 }
 
-/// A shortage of descriptors says nothing about the file, so it is not reported as unreadable.
-fn open(range: &OpenRange, lacks_descriptor: &mut bool) -> Result<Arc<OpenFile>, Flushed> {
-    range.source.open().map_err(|error| {
-        *lacks_descriptor = is_shortage(&error);
-        match error.kind() {
-            _ if *lacks_descriptor => Flushed::Blocked,
-            io::ErrorKind::ConnectionAborted => Flushed::Gone(error),
-            _ => Flushed::Unreadable(range.id, fault(&error)),
-        }
-    })
+fn is_copied(range: &OpenRange, is_tls: bool) -> bool {
+    let reader = range.reader();
+    // The rest of a large range is verified already, and a copy would only read it again.
+    let is_small = reader.left() <= SMALL_RANGE_BYTES && reader.verified().is_empty();
+    is_tls || is_small || !reader.is_zero_copy()
 }
 
 fn send(
@@ -377,25 +359,9 @@ fn attempt(
     is_probing: &mut bool,
     send: impl FnOnce() -> io::Result<usize>,
 ) -> io::Result<usize> {
-    match std::mem::take(is_probing) {
+    match mem::take(is_probing) {
         true => send(),
         false => stream.try_io(Interest::WRITABLE, send),
-    }
-}
-
-/// Estimates whether a range's next bytes are cached, by probing one byte per read-ahead window.
-fn is_cached(source: &OpenFile, start: u64, len: usize) -> io::Result<bool> {
-    let last = len.saturating_sub(1);
-    let mut offset = 0;
-    loop {
-        let at = start.saturating_add(u64::try_from(offset).unwrap_or(u64::MAX));
-        if !fill_cached(source, at, &mut [0])? {
-            return Ok(false);
-        }
-        if offset == last {
-            return Ok(true);
-        }
-        offset = (offset + PROBE_BYTES).min(last);
     }
 }
 
@@ -411,14 +377,11 @@ fn is_of_file(error: &io::Error) -> bool {
 /// The most bytes sent per turn.
 const SHARE_BYTES: usize = 1024 * 1024;
 
-/// The bytes of a range that are probed and sent at a time.
-const CHUNK_BYTES: usize = 256 * 1024;
+/// One copy out of a range. A connection that waits holds less than two.
+const COPY_BYTES: usize = RECORDS_BYTES_MAX;
 
-/// A smaller rest of a range is copied: one call then sends it together with its neighbours.
-const COPIED_BYTES_MAX: usize = 32 * 1024;
-
-/// The system reads ahead at least this much around a missing page.
-const PROBE_BYTES: usize = 64 * 1024;
+/// A smaller range is copied: one call then sends it together with its neighbours.
+const SMALL_RANGE_BYTES: usize = 32 * 1024;
 
 /// How many pieces one call sends.
 const SLICES_MAX: usize = 64;

@@ -4,7 +4,7 @@ use super::{Fetching, Key, PartitionFetch};
 use crate::{
     config::broker_keys,
     frontend::Services,
-    log::{ReadId, ReadOutcome, ReadRequest},
+    log::{ReadId, ReadRequest},
     protocol::FetchPartition,
     replication::{FetchGrant, FetchSessions, SlotId},
 };
@@ -100,17 +100,15 @@ impl Fetching {
     /// Returns whether the request would complete now that the partition at `at` has more.
     pub(in crate::frontend::fetch) fn would_be_enough(
         &mut self,
-        services: &mut Services<'_>,
+        services: &Services<'_>,
         slot: SlotId,
         at: usize,
     ) -> bool {
-        let planted = services.planted;
-        let (partitions, mut context) = services.partitions();
-        let Some(partition) = partitions.get(slot) else {
+        let Some(partition) = services.partitions.get(slot) else {
             return true;
         };
         let claim = self.entries[at].claim(self.sender.reader);
-        let Ok(FetchGrant::Read { limit }) = partition.check_fetch(&claim, planted) else {
+        let Ok(FetchGrant::Read { limit }) = partition.check_fetch(&claim, services.planted) else {
             return true;
         };
         let limit = self.entries[at].isolate(partition, limit);
@@ -119,29 +117,37 @@ impl Fetching {
             // Any record will do: the next round reads it.
             return true;
         }
-        let request = ReadRequest {
-            limit,
-            settled: partition.high_watermark(),
-            ..self.read_request(at, ReadId(0))
-        };
         let log = partition.log();
-        if claim.fetch_offset < log.start()
-            || log.needs_disk(context.now.instant, &request)
-            || log.is_in_earlier_segment(claim.fetch_offset, limit)
+        if claim.fetch_offset < log.start() || log.is_in_earlier_segment(claim.fetch_offset, limit)
         {
             return true;
         }
-        let ahead = match partitions.read(&mut context, slot, request) {
-            Some(ReadOutcome::Ready(slice)) if slice.size > 0 && slice.next_offset < limit => {
-                slice.size.max(request.max_bytes as usize)
-            }
-            Some(ReadOutcome::Ready(slice)) => slice.size,
-            // Any other outcome needs a full round.
-            Some(ReadOutcome::Pending | ReadOutcome::Failed(_)) | None => return true,
+
+        // Only the batches that have arrived since the last count are measured, by their positions.
+        let whole = self.read_request(at, ReadId(0));
+        let entry = &mut self.entries[at];
+        let partition_room = usize::try_from(entry.wanted.partition_max_bytes)
+            .unwrap_or(0)
+            .saturating_sub(entry.bytes);
+        let request = ReadRequest {
+            offset: entry.counted_end,
+            max_bytes: u32::try_from(partition_room)
+                .unwrap_or(0)
+                .min(whole.max_bytes),
+            limit,
+            ..whole
         };
-        self.bytes = self.bytes - self.entries[at].bytes + ahead;
-        self.entries[at].bytes = ahead;
-        self.padding -= std::mem::take(&mut self.entries[at].padding);
+        let Some((size, end)) = log.measure(&request) else {
+            return true;
+        };
+        (entry.bytes, entry.counted_end) = (entry.bytes + size, end);
+        self.bytes += size;
+        self.padding -= std::mem::take(&mut entry.padding);
+        if self.bytes > 0 && end < limit {
+            entry.padding = (request.max_bytes as usize).saturating_sub(size);
+            self.padding += entry.padding;
+        }
+
         self.bytes + self.padding >= self.effective_min_bytes()
             || (services.reads_near && self.has_new_high_watermark(&self.entries[at..=at]))
     }

@@ -1,22 +1,24 @@
 //! The state of one Fetch request in progress, and the reads of its partitions.
 
 mod long_poll;
-mod room;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use self::room::Usage;
-pub(super) use self::room::{Room, Turn};
+use bytes::Bytes;
+
 use super::{Key, NodeId, PartitionFetch, READ_COMMITTED, empty_batches, preferred};
 use crate::{
     acl::Subject,
     frontend::{Call, Services, quotas::Quota},
-    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    log::{
+        FetchSlice, HEADER_BYTES, RangeOptions, ReadError, ReadForm, ReadId, ReadOutcome,
+        ReadRequest,
+    },
     planted::Planted,
     protocol::{ErrorCode, FetchPartition, FetchRequest},
     replication::{
-        ByteRateLimiter, FetchContext, FetchGrant, FetchSessions, FollowerFetch, Partition,
-        PartitionState, RateLimit, Reader, SlotId, Tiers,
+        ByteRateLimiter, FetchContext, FetchGrant, FetchSessions, FollowerFetch,
+        MISSING_BLOCKS_MAX, PartitionState, RateLimit, Reader, RemoteRead, SlotId, Tiers,
     },
     storage::Part,
     time::Instant,
@@ -32,6 +34,10 @@ pub(super) struct Sender {
     replica_epoch: i64,
     least_bytes: usize,
     most_bytes: usize,
+    /// A response that has this much from the tail caches or the object store takes no more from there.
+    pub(super) memory_bytes_max: usize,
+    /// It is a registered broker, not just a client that claims a replica id.
+    pub(super) is_broker: bool,
     is_read_committed: bool,
     rack: String,
     pub(super) subject: Option<Arc<Subject>>,
@@ -55,6 +61,8 @@ impl Sender {
             most_bytes: usize::try_from(request.max_bytes)
                 .unwrap_or(0)
                 .min(response_bytes_max),
+            memory_bytes_max: 0,
+            is_broker: false,
             is_read_committed: request.isolation_level == READ_COMMITTED && request.replica_id < 0,
             subject: None,
             quota: None,
@@ -86,10 +94,8 @@ impl Sender {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Progress {
     Done,
-    /// A disk read is running, with a buffer of at most this size.
-    Reading(usize),
-    /// A disk read is needed and may not start yet.
-    NoMemory,
+    /// A disk read is running.
+    Reading,
 }
 
 #[derive(Debug)]
@@ -111,8 +117,11 @@ pub(super) struct Fetching {
     /// The sum of the partitions' padding.
     padding: usize,
     /// How many of those bytes are in memory rather than file ranges.
-    pub(super) memory: usize,
-    pub(super) usage: Usage,
+    memory: usize,
+    /// A batch has not fitted into the rest of the response, so the remaining partitions are not read.
+    is_full: bool,
+    /// The downloads that this round waits for.
+    missing_blocks: usize,
     /// The response must be sent without waiting for `min_bytes`.
     must_respond: bool,
     /// This round has waited for a disk read.
@@ -142,7 +151,8 @@ impl Fetching {
             bytes: 0,
             padding: 0,
             memory: 0,
-            usage: Usage::default(),
+            is_full: false,
+            missing_blocks: 0,
             must_respond: false,
             has_waited: false,
             limit: None,
@@ -171,7 +181,8 @@ impl Fetching {
         self.bytes = 0;
         self.padding = 0;
         self.memory = 0;
-        self.usage = Usage::default();
+        self.is_full = false;
+        self.missing_blocks = 0;
         self.must_respond = false;
         self.has_waited = false;
         let due = sessions.due(&self.context).into_iter();
@@ -201,10 +212,6 @@ impl Fetching {
                 || sessions.due(&self.context).len() != self.entries.len())
     }
 
-    pub(super) const fn has_records(&self) -> bool {
-        self.bytes > 0
-    }
-
     /// Returns whether this round has read all partitions.
     pub(super) const fn is_read(&self) -> bool {
         self.cursor >= self.entries.len()
@@ -230,14 +237,13 @@ impl Fetching {
         services: &mut Services<'_>,
         id: ReadId,
         listener: Option<&str>,
-        room: Room,
         throttle: &mut ByteRateLimiter,
     ) -> Progress {
         let at = self.cursor;
         let Ok(slot) = self.entries[at].slot else {
             return Progress::Done;
         };
-        let (limit, settled) = match self.grant(services, slot, listener) {
+        let (limit, options) = match self.grant(services, slot, listener) {
             Ok(Some(granted)) => granted,
             Ok(None) => return Progress::Done,
             Err(code) => {
@@ -248,7 +254,7 @@ impl Fetching {
         self.entries[at].limit = limit;
         let mut request = ReadRequest {
             limit,
-            settled,
+            form: ReadForm::Range(options),
             ..self.read_request(at, id)
         };
         if !self.admit_read(services, throttle, at, &mut request) {
@@ -256,29 +262,30 @@ impl Fetching {
         }
 
         let is_remote = self.entries[at].is_remote(services);
-        self.fit_read(&mut request, room.turn, is_remote);
-        let (partitions, mut context) = services.partitions();
-        let must_queue = !room.for_disk_read
-            && partitions
-                .get(slot)
-                .is_some_and(|partition| partition.log().needs_disk(context.now.instant, &request));
-        if self.memory > room.response_bytes || (must_queue && self.memory > 0) {
-            // Respond with the records so far: waiting while holding them would defeat the budget.
+        if is_remote && self.memory >= self.sender.memory_bytes_max {
             (request.max_bytes, request.min_one_batch) = (0, false);
             self.must_respond = true;
-        } else if must_queue {
-            return Progress::NoMemory;
         }
+        // A read that can return nothing starts no download.
+        let has_room = request.max_bytes > 0 || request.min_one_batch;
+        let remote = RemoteRead::new(
+            has_room && self.missing_blocks < MISSING_BLOCKS_MAX,
+            usize::MAX,
+        );
 
-        match partitions.read_with(&mut context, slot, request, self.remote_read(&request)) {
+        let (partitions, mut context) = services.partitions();
+        match partitions.read_with(&mut context, slot, request, remote) {
             None => self.reject(services, ErrorCode::NotLeaderOrFollower),
-            Some(ReadOutcome::Pending) => {
-                let log = partitions.get(slot).map(Partition::log);
-                return Progress::Reading(log.map_or(0, |log| log.read_buffer_bytes(&request)));
-            }
-            Some(ReadOutcome::Ready(slice)) => {
-                if is_remote && slice.size == 0 {
-                    self.on_missing_block();
+            Some(ReadOutcome::Pending) => return Progress::Reading,
+            Some(ReadOutcome::Ready(mut slice)) => {
+                self.missing_blocks += usize::from(is_remote && slice.size == 0);
+                if is_remote && let [part @ Part::Bytes(_)] = &mut slice.parts[..] {
+                    let mut bytes = part.bytes().expect("it has bytes").clone();
+                    if options.hides_empty_batches {
+                        bytes = empty_batches::remove(bytes);
+                    }
+                    slice.size = bytes.len();
+                    *part = Part::Downloaded(bytes);
                 }
                 self.fill(services, Ok(slice));
             }
@@ -287,23 +294,32 @@ impl Fetching {
         Progress::Done
     }
 
-    /// Frees the records before a long poll: the round that ends it reads them again.
+    /// Drops the ranges whose segments have changed while the round waited for another partition. The next fetch gets the records.
+    pub(super) fn drop_stale_records(&mut self, services: &Services<'_>) {
+        for entry in self.entries.iter_mut().filter(|_| self.has_waited) {
+            let partition = (entry.slot.ok()).and_then(|slot| services.partitions.get(slot));
+            if !partition.is_some_and(|it| it.log().still_has(&entry.parts)) {
+                (entry.parts, entry.bytes) = (Vec::new(), 0);
+            }
+        }
+    }
+
+    /// Frees the records before a long poll: the round that ends it locates them again.
     pub(super) fn drop_records(&mut self) {
         for entry in &mut self.entries {
             entry.parts = Vec::new();
         }
     }
 
-    /// Validates the fetch of the partition at the cursor. Returns the read limit, and the offset below which no truncation can
-    /// occur.
+    /// Validates the fetch of the partition at the cursor. Returns the read limit, and how to read.
     fn grant(
         &mut self,
         services: &mut Services<'_>,
         slot: SlotId,
         listener: Option<&str>,
-    ) -> Result<Option<(i64, i64)>, ErrorCode> {
+    ) -> Result<Option<(i64, RangeOptions)>, ErrorCode> {
         let entry = &mut self.entries[self.cursor];
-        // A fetch that queued for memory comes here twice.
+        // A partition comes here again after a run of empty batches.
         let is_new =
             !self.is_position_recorded && !std::mem::replace(&mut entry.is_position_recorded, true);
         let planted = services.planted;
@@ -359,13 +375,13 @@ impl Fetching {
             && Tiers::of(partition).is_remote(entry.wanted.fetch_offset);
         entry.hides_empty_batches = self.sender.follower().is_none()
             && (partition.log().may_have_gaps() || is_remote_mirror);
-        // With `settled` at 0, the log returns bytes and never a file range, so a follower only gets verified batches.
-        let settled = if entry.hides_empty_batches || self.sender.follower().is_some() {
-            0
-        } else {
-            partition.high_watermark()
+        let options = RangeOptions {
+            settled: partition.high_watermark(),
+            takes_cached: self.sender.is_broker && self.memory < self.sender.memory_bytes_max,
+            hides_empty_batches: entry.hides_empty_batches,
+            listing: None,
         };
-        Ok(Some((limit, settled)))
+        Ok(Some((limit, options)))
     }
 
     /// Ends the first round; returns whether it had already ended.
@@ -373,74 +389,35 @@ impl Fetching {
         std::mem::replace(&mut self.is_position_recorded, true)
     }
 
-    /// Builds the read of one partition. The caller sets its offset limit.
+    /// Returns how many more bytes the response may have.
+    const fn room(&self) -> usize {
+        match self.is_full {
+            true => 0,
+            false => self.sender.most_bytes.saturating_sub(self.bytes),
+        }
+    }
+
+    /// Builds the read of one partition. The caller sets its offset limit and its form.
     fn read_request(&self, at: usize, id: ReadId) -> ReadRequest {
         let wanted = &self.entries[at].wanted;
-        let left = self.sender.most_bytes.saturating_sub(self.bytes);
         let partition = usize::try_from(wanted.partition_max_bytes).unwrap_or(0);
         ReadRequest {
             id,
             offset: self.entries[at].position,
-            max_bytes: u32::try_from(left.min(partition)).unwrap_or(u32::MAX),
+            max_bytes: u32::try_from(self.room().min(partition)).unwrap_or(u32::MAX),
             // KIP-74: the first batch of a response is returned whole, however large.
             min_one_batch: self.bytes == 0 && !self.sender.is_over_quota,
             limit: 0,
-            settled: 0,
+            form: ReadForm::Bytes,
         }
     }
 
     /// Stores the read result of the partition at the cursor.
     pub(super) fn fill(&mut self, services: &Services<'_>, result: Result<FetchSlice, ReadError>) {
-        let result = result.map(|slice| self.fit_slice(slice));
-        let max_bytes = self.read_request(self.cursor, ReadId(0)).max_bytes as usize;
-        let entry = &mut self.entries[self.cursor];
-        let partition = entry
-            .slot
-            .ok()
-            .and_then(|slot| services.partitions.get(slot));
         match result {
-            Ok(FetchSlice {
-                mut parts,
-                mut size,
-                next_offset,
-                ..
-            }) => {
-                if entry.hides_empty_batches
-                    && let Some(last) = empty_batches::remove(&mut parts)
-                {
-                    if parts.is_empty() && next_offset < entry.limit {
-                        (entry.position, entry.reads_on) = (next_offset, true);
-                        return;
-                    }
-                    // Only an empty batch can take the consumer to the end of the log.
-                    if parts.is_empty() {
-                        parts.push(Part::Bytes(last));
-                    }
-                    size = parts.iter().map(Part::len).sum();
-                }
-                if size > 0
-                    && let Err(code) = entry.list_aborted(services, next_offset)
-                {
-                    return self.reject(services, code);
-                }
-                if let Some(partition) = partition {
-                    // The records may be from before or after a removal that happened during the read.
-                    if entry.set_removals(partition, self.sender.reader) {
-                        return self.reject(services, ErrorCode::NotLeaderOrFollower);
-                    }
-                    entry.set_positions(partition, self.sender.reader);
-                    // As in Kafka, a reader that is a segment behind does not wait for `min_bytes`.
-                    let (log, offset) = (partition.log(), entry.wanted.fetch_offset);
-                    self.must_respond |= size > 0
-                        && (offset < log.start() || log.is_in_earlier_segment(offset, entry.limit));
-                }
-                entry.bytes = size;
-                self.memory += parts.iter().map(Part::memory).sum::<usize>();
-                entry.parts = parts;
-                self.bytes += size;
-                if self.bytes > 0 && next_offset < entry.limit {
-                    entry.padding = max_bytes.saturating_sub(size);
-                    self.padding += entry.padding;
+            Ok(slice) => {
+                if let Err(code) = self.add_slice(services, slice) {
+                    self.reject(services, code);
                 }
             }
             Err(ReadError::OutOfRange { .. }) => self.reject(services, ErrorCode::OffsetOutOfRange),
@@ -449,6 +426,59 @@ impl Fetching {
                 self.reject(services, ErrorCode::KafkaStorageError);
             }
         }
+    }
+
+    fn add_slice(&mut self, services: &Services<'_>, slice: FetchSlice) -> Result<(), ErrorCode> {
+        let (size, next_offset, room) = (slice.size, slice.next_offset, self.room());
+        let max_bytes = self.read_request(self.cursor, ReadId(0)).max_bytes as usize;
+        let entry = &mut self.entries[self.cursor];
+        let has_more = next_offset < entry.limit;
+
+        // An empty batch is sent only if nothing else can take the consumer to the end of the log.
+        if entry.hides_empty_batches && size == HEADER_BYTES && has_more {
+            (entry.position, entry.reads_on) = (next_offset, true);
+            return Ok(());
+        }
+        if size > 0 {
+            entry.list_aborted(services, next_offset)?;
+        }
+
+        if let Some(partition) = entry.slot.ok().and_then(|it| services.partitions.get(it)) {
+            // The records may be from before or after a removal that happened during the read.
+            if entry.set_removals(partition, self.sender.reader) {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+            entry.set_positions(partition, self.sender.reader);
+
+            // As in Kafka, a reader that is a segment behind does not wait for `min_bytes`.
+            let (log, offset) = (partition.log(), entry.wanted.fetch_offset);
+            let is_remote = offset < log.start();
+            self.must_respond |=
+                size > 0 && (is_remote || log.is_in_earlier_segment(offset, entry.limit));
+
+            // Kafka fills the rest with a part of the next batch. Asking each further partition would cost a read for each.
+            let has_ended_segment =
+                size > 0 && log.is_in_earlier_segment(next_offset - 1, next_offset);
+            self.is_full |= max_bytes == room
+                && has_more
+                && !has_ended_segment
+                && !is_remote
+                && self.limit.is_none();
+        }
+
+        self.memory += slice
+            .parts
+            .iter()
+            .filter_map(Part::bytes)
+            .map(Bytes::len)
+            .sum::<usize>();
+        self.bytes += size;
+        (entry.parts, entry.bytes, entry.counted_end) = (slice.parts, size, next_offset);
+        if self.bytes > 0 && has_more {
+            entry.padding = max_bytes.saturating_sub(size);
+            self.padding += entry.padding;
+        }
+        Ok(())
     }
 
     fn reject(&mut self, services: &Services<'_>, code: ErrorCode) {

@@ -23,17 +23,14 @@ use self::{
     destination::Destination,
     letters::{Content, Letters},
 };
-use super::{
-    search::contiguous,
-    table::{Table, led_replica},
-};
+use super::table::{Table, led_replica};
 use crate::{
     capacity::Capacity,
     coordinator::{BrokerCall, BrokerCaller},
     frontend::Services,
     id_ranges::DEAD_LETTER_READS,
     ids::Offset,
-    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    log::{FetchSlice, ReadError, ReadForm, ReadId, ReadOutcome, ReadRequest},
     planted::{Planted, PlantedSet},
     protocol::{ErrorCode, ResponseBody, messages::CreatableTopic},
     replication::{SlotId, Tiers},
@@ -262,7 +259,10 @@ impl DeadLetters {
             job.content,
             services.planted,
         );
-        let log = slice.as_ref().map(contiguous).unwrap_or_default();
+        let log = slice
+            .as_ref()
+            .map(FetchSlice::contiguous)
+            .unwrap_or_default();
         letters.fill(due().filter(|it| offsets.contains(&it.offset)), &log);
         let batch;
         (batch, job.offsets) = letters.build().map_err(|error| error.to_string())?;
@@ -287,8 +287,7 @@ impl DeadLetters {
             max_bytes: Capacity::DeadLetterBytes.size_u32(services.planted),
             min_one_batch: true,
             limit: offsets.end,
-            // With nothing settled, the log returns bytes and never a file range.
-            settled: 0,
+            form: ReadForm::Bytes,
             id,
         };
         let (partitions, mut context) = services.partitions();

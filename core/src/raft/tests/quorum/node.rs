@@ -347,9 +347,7 @@ fn read_files(disk: &Disk, mut reply: PeerReply) -> PeerReply {
         && let crate::raft::FetchOutcome::Records(parts) = &mut fetch.news
     {
         for part in parts {
-            if let Part::File(range) = part {
-                *part = Part::Bytes(disk.range(range.file, range.at, range.len).into());
-            }
+            *part = Part::Bytes(disk.send(std::slice::from_ref(part)).unwrap().into());
         }
     }
     reply

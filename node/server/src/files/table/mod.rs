@@ -16,6 +16,7 @@ use rustc_hash::FxHashMap;
 use seedlog_core::storage::{FileId, FilePath, LinkCounts, LogDirId};
 
 use super::{
+    SpillArea,
     descriptors::{OpenFile, is_shortage, wait_for_descriptors},
     order::Order,
     range::Truncations,
@@ -114,6 +115,16 @@ impl Table {
             open_max,
             seconds: 0,
         }
+    }
+
+    pub(super) fn spill_area(&self, memory_bytes_max: usize) -> SpillArea {
+        let dir = self.dirs.first().cloned().unwrap_or_default();
+        SpillArea::new(
+            dir,
+            Arc::clone(&self.open),
+            self.soft_max(),
+            memory_bytes_max,
+        )
     }
 
     pub(super) fn dirs(&self) -> &[PathBuf] {

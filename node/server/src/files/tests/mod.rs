@@ -176,10 +176,11 @@ fn descriptors_that_slow_readers_hold_count_too() {
         generation: Generation(0),
         at: 0,
         len: 4,
+        batches: None,
     };
     let held: Vec<OpenRange> = ids
         .into_iter()
-        .map(|file| host.files.resolve(&range(file)).unwrap())
+        .map(|file| host.files.resolve(range(file)).unwrap())
         .collect();
     make_files(&mut host, &mut queue, 5..50);
     assert!(count_open(dir.path()) <= 11);
@@ -203,8 +204,9 @@ fn ranges_of_more_files_than_may_be_open_stay_readable_through_every_change_of_t
             generation,
             at,
             len,
+            batches: None,
         };
-        ranges.push(files.resolve(&range).unwrap());
+        ranges.push(files.resolve(range).unwrap());
     }
     assert!(count_open(dir.path()) <= 49);
     files.rename(&path(50), &path(51)).unwrap();
@@ -212,7 +214,7 @@ fn ranges_of_more_files_than_may_be_open_stay_readable_through_every_change_of_t
     files.table.close(FileId(53));
     files.remove(&path(53)).unwrap();
     for (number, range) in ranges.iter().enumerate() {
-        let file = range.source.open().unwrap();
+        let file = range.source().open().unwrap();
         let bytes = workers::read_at_most(files.buffers(), &file, 0, 2).unwrap();
         assert_eq!(bytes, number.to_string());
     }
@@ -221,7 +223,7 @@ fn ranges_of_more_files_than_may_be_open_stay_readable_through_every_change_of_t
         files.table.close(FileId(number));
     }
     assert!(count_open(dir.path()) <= 50);
-    let lost = ranges[99].source.open().unwrap_err();
+    let lost = ranges[99].source().open().unwrap_err();
     assert_eq!(lost.kind(), io::ErrorKind::ConnectionAborted);
 }
 
@@ -407,80 +409,21 @@ fn a_range_detects_truncation_below_its_end() {
         generation: Generation(0),
         at,
         len,
+        batches: None,
     };
-    let low = host.files.resolve(&range(0, 40)).unwrap();
-    let high = host.files.resolve(&range(40, 40)).unwrap();
+    let low = host.files.resolve(range(0, 40)).unwrap();
+    let high = host.files.resolve(range(40, 40)).unwrap();
     run(&mut host, &mut queue, FileOp::Truncate { file, len: 50 }).unwrap();
     assert!(low.is_intact());
     assert!(!high.is_intact());
-    let later = host.files.resolve(&range(40, 10)).unwrap();
+    let later = host.files.resolve(range(40, 10)).unwrap();
     assert!(later.is_intact());
     let data = WriteData::from_body(Bytes::from_static(&[1; 50]));
     run(&mut host, &mut queue, FileOp::Write { file, at: 50, data }).unwrap();
-    let grown = host.files.resolve(&range(50, 40)).unwrap();
+    let grown = host.files.resolve(range(50, 40)).unwrap();
     run(&mut host, &mut queue, FileOp::Truncate { file, len: 90 }).unwrap();
     assert!(grown.is_intact(), "the lower truncation preceded it");
     assert!(low.is_intact() && !high.is_intact());
-}
-
-#[test]
-#[cfg(target_os = "linux")]
-fn only_a_range_that_this_turn_has_read_is_sent_without_a_probe() {
-    let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
-    fs::write(dir.path().join("log"), vec![1; 200_000]).unwrap();
-    let mut host = RealFiles::new(dir.path(), 10);
-    let mut queue = StorageQueue::default();
-    let file = queue.new_file();
-    let (path, create) = (FilePath::root(LogDirId(0)).join("log"), false);
-    run(&mut host, &mut queue, FileOp::Open { file, path, create }).unwrap();
-    let (at, len) = (10, 100_000);
-    let before = std::time::Instant::now();
-    run(&mut host, &mut queue, FileOp::Read { file, at, len }).unwrap();
-    let was_read = |host: &mut RealFiles, at, now| {
-        let generation = Generation(0);
-        let range = FileRange {
-            file,
-            generation,
-            at,
-            len,
-        };
-        host.files.resolve(&range).unwrap().was_just_read(|| now)
-    };
-    // On overlayfs every read goes to a worker.
-    let log = File::open(dir.path().join("log")).unwrap();
-    let reads_inline = crate::sys::fill_cached(&log, 0, &mut [0]).unwrap();
-    let is_ext4 = rustix::fs::fstatfs(&log).unwrap().f_type == 0xef53;
-    assert!(reads_inline || !is_ext4 || !seedlog_net::sys::uses_linux_calls());
-    assert_eq!(
-        [9, 10, 11].map(|at| was_read(&mut host, at, before)),
-        [false, reads_inline, false]
-    );
-    assert!(!was_read(
-        &mut host,
-        10,
-        before + std::time::Duration::from_secs(3_600)
-    ));
-    host.files.begin_turn();
-    assert!(!was_read(&mut host, 10, before));
-}
-
-#[test]
-fn stamp_changes_with_a_write_by_another_program() {
-    let dir = tempfile::tempdir().unwrap();
-    let log = dir.path().join("log");
-    fs::write(&log, "a").unwrap();
-    let mut host = RealFiles::new(dir.path(), 10);
-    let mut queue = StorageQueue::default();
-    let file = queue.new_file();
-    let (path, create) = (FilePath::root(LogDirId(0)).join("log"), false);
-    run(&mut host, &mut queue, FileOp::Open { file, path, create }).unwrap();
-    let mut stamp = || run(&mut host, &mut queue, FileOp::read_stamp(file)).unwrap();
-    let first = stamp();
-    // Change times advance with the kernel's tick.
-    std::thread::sleep(std::time::Duration::from_millis(30));
-    assert_eq!(stamp(), first);
-    fs::write(&log, "b").unwrap();
-    assert_ne!(stamp(), first);
 }
 
 #[test]
@@ -592,11 +535,12 @@ fn unsent_range_of_a_closed_file_survives_the_removal_of_its_partition() {
     run(&mut host, &mut queue, FileOp::Open { file, path, create }).unwrap();
     let range = host
         .files
-        .resolve(&FileRange {
+        .resolve(FileRange {
             file,
             generation: Generation::default(),
             at: 0,
             len: 3 << 20,
+            batches: None,
         })
         .unwrap();
     run(&mut host, &mut queue, FileOp::Close { file }).unwrap();
@@ -605,7 +549,7 @@ fn unsent_range_of_a_closed_file_survives_the_removal_of_its_partition() {
     assert!(
         workers::read_at_most(
             &Buffers::default(),
-            &range.source.open().unwrap(),
+            &range.source().open().unwrap(),
             0,
             4 << 20
         )

@@ -273,6 +273,7 @@ impl Toy {
             generation: Generation(0),
             at,
             len,
+            batches: None,
         };
         let parts = vec![Part::Bytes(head), Part::File(range)];
         self.send(connection, Frame::Parts(parts));
