@@ -202,7 +202,8 @@ impl Broker {
         if !needs_replay(&found, self.config.node_id) {
             return self.on_found(found, partition);
         }
-        let replay = JournalReplay::start(&mut self.storage, LOG_DIR, FilePath::root(LogDirId(0)));
+        let (root, planted) = (FilePath::root(LogDirId(0)), self.config.planted);
+        let replay = JournalReplay::start(&mut self.storage, LOG_DIR, root, planted);
         self.stage = Stage::Replaying(Pending::new(replay, found, partition));
     }
 }

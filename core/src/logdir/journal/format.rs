@@ -55,13 +55,39 @@ impl Header {
         block.repeat(2).into()
     }
 
-    fn decode(block: &[u8]) -> Option<Self> {
+    pub(super) fn decode(block: &[u8]) -> Option<Self> {
         let (fields, mut crc) = block.get(..HEADER_BYTES)?.split_at(HEADER_BYTES - 4);
         let mut rest = fields.strip_prefix(MAGIC)?;
         (crc.get_u32() == crc32c::crc32c(fields)).then(|| Self {
             salt: rest.get_u64(),
             first: rest.get_u64(),
         })
+    }
+}
+
+/// What precedes a record's entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct RecordHeader {
+    pub(super) crc: u32,
+    pub(super) size: usize,
+    salt: u64,
+    pub(super) sequence: u64,
+}
+
+impl RecordHeader {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut fields = bytes.get(..RECORD_HEADER_BYTES)?;
+        Some(Self {
+            crc: fields.get_u32(),
+            size: fields.get_u32() as usize,
+            salt: fields.get_u64(),
+            sequence: fields.get_u64(),
+        })
+    }
+
+    /// Returns whether the record is live, if its CRC is valid.
+    pub(super) const fn is_live(&self, file: Header) -> bool {
+        self.salt == file.salt && self.sequence >= file.first && self.size >= RECORD_HEADER_BYTES
     }
 }
 
@@ -120,59 +146,15 @@ pub(super) struct Entry {
     pub(super) batches: Bytes,
 }
 
-/// The live part of a journal.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Contents {
-    /// In the order of their writing.
-    pub(super) entries: Vec<Entry>,
-    /// Something that was fsynced is unreadable.
-    pub(super) is_corrupt: bool,
-}
-
-/// Finds the live records.
-///
-/// A record is written only after the one before it is fsynced. A gap in the sequence is therefore corruption, and only the last
-/// record can be a torn write.
-pub(super) fn parse(file: &Bytes) -> Contents {
-    let Some(header) = file.chunks(BLOCK).take(2).find_map(Header::decode) else {
-        // The first header is durable before the file grows beyond it.
-        return Contents {
-            entries: Vec::new(),
-            is_corrupt: file.len() > RING_START,
+/// Passes on the entries of a record, up to the first invalid one; returns whether all are valid.
+pub(super) fn visit_entries(mut entries: Bytes, mut visit: impl FnMut(Entry)) -> bool {
+    while !entries.is_empty() {
+        let Some(entry) = take_entry(&mut entries) else {
+            return false;
         };
-    };
-    let mut records = Vec::new();
-    let mut at = RING_START;
-    while at < file.len() {
-        let record = live_record(file.slice(at..), header);
-        at += record.as_ref().map_or(BLOCK, |(_, entries)| {
-            (RECORD_HEADER_BYTES + entries.len()).next_multiple_of(BLOCK)
-        });
-        records.extend(record);
+        visit(entry);
     }
-    records.sort_by_key(|(sequence, _)| *sequence);
-    let mut contents = Contents::default();
-    for (index, (sequence, mut entries)) in (0..).zip(records) {
-        contents.is_corrupt |= sequence - header.first != index;
-        while !entries.is_empty() {
-            let Some(entry) = take_entry(&mut entries) else {
-                contents.is_corrupt = true;
-                break;
-            };
-            contents.entries.push(entry);
-        }
-    }
-    contents
-}
-
-/// Returns the sequence number and the entries of the record at the start of `bytes`.
-fn live_record(bytes: Bytes, header: Header) -> Option<(u64, Bytes)> {
-    let mut fields = bytes.get(..RECORD_HEADER_BYTES)?;
-    let (_crc, size) = (fields.get_u32(), fields.get_u32() as usize);
-    let (salt, sequence) = (fields.get_u64(), fields.get_u64());
-    let is_live = salt == header.salt && sequence >= header.first && size >= RECORD_HEADER_BYTES;
-    (is_live && has_valid_crc(bytes.get(..size)?))
-        .then(|| (sequence, bytes.slice(RECORD_HEADER_BYTES..size)))
+    true
 }
 
 fn take_entry(rest: &mut Bytes) -> Option<Entry> {

@@ -8,6 +8,7 @@
 //! created again: a replay would undo that.
 
 mod format;
+mod reading;
 mod record;
 mod replay;
 mod ring;

@@ -2,20 +2,29 @@
 //!
 //! Each step completes before the next, and a crash at any point repeats the whole replay. Bytes that a segment already has are
 //! written again, because a failed fsync may have left their pages marked clean. So is the header, for the same reason.
+//!
+//! Only one piece of the journal is in memory, so each step that needs the records reads them again. Whether the journal is corrupt
+//! decides which entries are written, and is known before the first write.
 
-use std::{collections::BTreeMap, mem::take};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+};
 
 use super::{
-    format::{self, Contents, Header},
+    format::{self, Entry, Header, RING_START},
+    reading::{Checksum, Contents, Search, Unread, Window},
     sync_target,
 };
 use crate::{
-    ids::{Offset, Uuid},
+    capacity::Capacity,
+    ids::Uuid,
     log::{partition_metadata, segment_name},
     logdir::{StartError, files::JOURNAL},
+    planted::PlantedSet,
     storage::{
-        Completion, FaultKind, FileId, FileOp, FilePath, OpId, OpResult, Owner, StorageQueue,
-        WriteData,
+        Completion, FaultKind, FileId, FileOp, FilePath, OpId, OpResult, Owner, StorageFault,
+        StorageQueue, WriteData,
     },
 };
 
@@ -34,15 +43,29 @@ pub struct Replayed {
 }
 
 /// The step whose operations are in flight.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 enum Step {
     Open,
-    Read,
+    Search(Search),
     OpenSegments,
+    /// A corrupt journal's new name has the CRC of the whole file.
+    Name(Checksum),
     Write,
     SyncSegments,
     Retire,
     SyncJournal,
+}
+
+/// Why a step cannot go on.
+enum Halt {
+    Unread(Unread),
+    Failed(StartError),
+}
+
+impl From<Unread> for Halt {
+    fn from(unread: Unread) -> Self {
+        Self::Unread(unread)
+    }
 }
 
 /// Replays the journal of a log directory. No log may be open.
@@ -56,28 +79,41 @@ pub struct JournalReplay {
     pending: BTreeMap<OpId, FilePath>,
     /// The files that were opened, each with its length if it exists.
     files: BTreeMap<FilePath, (FileId, Option<u64>)>,
+    piece_bytes: usize,
+    window: Window,
     contents: Contents,
+    /// How many of the records the step has handled.
+    visited: usize,
     /// The new name of a corrupt journal, whose unreadable records may be the last copy.
     set_aside: Option<FilePath>,
     /// The readable topic ids, by partition directory.
     topic_ids: BTreeMap<FilePath, Uuid>,
-    written: Vec<FileId>,
+    written: BTreeSet<FileId>,
     bytes: u64,
 }
 
 impl JournalReplay {
     /// Starts the replay. It is fine if there is no journal.
-    pub fn start(storage: &mut StorageQueue, owner: Owner, root: FilePath) -> Self {
+    pub fn start(
+        storage: &mut StorageQueue,
+        owner: Owner,
+        root: FilePath,
+        planted: PlantedSet,
+    ) -> Self {
+        let piece_bytes = Capacity::RecoveryChunkBytes.size(planted).max(RING_START);
         let mut replay = Self {
             owner,
             journal: FileId(0),
             step: Step::Open,
             pending: BTreeMap::new(),
             files: BTreeMap::new(),
+            piece_bytes,
+            window: Window::new(0, piece_bytes),
             contents: Contents::default(),
+            visited: 0,
             set_aside: None,
             topic_ids: BTreeMap::new(),
-            written: Vec::new(),
+            written: BTreeSet::new(),
             bytes: 0,
             root,
         };
@@ -97,14 +133,11 @@ impl JournalReplay {
         let Some(path) = self.pending.remove(&completion.id) else {
             return Ok(None);
         };
-        let is_opening = matches!(self.step, Step::Open | Step::OpenSegments);
+        let is_reading = self.window.is_reading();
+        let is_opening = matches!(self.step, Step::Open | Step::OpenSegments) && !is_reading;
         match completion.result {
             Ok(OpResult::Opened { len }) => self.on_opened(storage, path, len),
-            Ok(OpResult::Data(bytes)) if self.step == Step::Read => {
-                self.contents = format::parse(&bytes);
-                let name = || format!("{JOURNAL}.{:08x}.corrupt", crc32c::crc32c(&bytes));
-                self.set_aside = self.contents.is_corrupt.then(|| self.root.join(&name()));
-            }
+            Ok(OpResult::Data(bytes)) if is_reading => self.window.on_read(bytes),
             Ok(OpResult::Data(bytes)) => {
                 let id = partition_metadata::parse(&bytes);
                 self.topic_ids.extend(id.map(|id| (path.parent(), id)));
@@ -116,9 +149,15 @@ impl JournalReplay {
             Err(_) if path.name() == partition_metadata::FILE_NAME => {}
             Err(fault) => return Err(StartError::Fault { path, fault }),
         }
+
         while self.pending.is_empty() {
-            if self.advance(storage)? {
-                return Ok(Some(self.finish(storage)));
+            match self.advance(storage) {
+                Ok(true) => return Ok(Some(self.finish(storage))),
+                Ok(false) => {}
+                Err(Halt::Unread(unread)) if self.pending.is_empty() => self.read(storage, unread),
+                // Writes in flight keep the last piece in memory.
+                Err(Halt::Unread(_)) => {}
+                Err(Halt::Failed(error)) => return Err(error),
             }
         }
         Ok(None)
@@ -133,48 +172,51 @@ impl JournalReplay {
         }
     }
 
-    /// Starts the next step; returns whether there is none.
-    fn advance(&mut self, storage: &mut StorageQueue) -> Result<bool, StartError> {
+    /// Continues the step, or starts the next; returns whether there is none.
+    fn advance(&mut self, storage: &mut StorageQueue) -> Result<bool, Halt> {
         let (file, path) = (self.journal, self.path());
-        let sync = |files: &[FileId]| FileOp::Sync {
-            files: files.iter().copied().map(sync_target).collect(),
-            dirs: Vec::new(),
-        };
-        self.step = match self.step {
+        let has_visited_all = self.visited == self.contents.records.len();
+        self.step = match &mut self.step {
             Step::Open => {
                 let Some(len) = self.files[&path].1 else {
                     return Ok(true);
                 };
                 let Some(len) = u32::try_from(len).ok().filter(|len| *len <= FILE_BYTES_MAX) else {
-                    return Err(StartError::TooLarge { path });
+                    return Err(Halt::Failed(StartError::TooLarge { path }));
                 };
-                self.submit(storage, path, FileOp::Read { file, at: 0, len });
-                Step::Read
+                self.window = Window::new(len as usize, self.piece_bytes);
+                Step::Search(Search::default())
             }
-            Step::Read => {
-                self.open_segments(storage);
+            Step::Search(search) => {
+                self.contents = search.run(&self.window)?;
+                Step::OpenSegments
+            }
+            Step::OpenSegments if !has_visited_all => {
+                self.visit_entries(storage, Self::open_segment)?;
                 Step::OpenSegments
             }
             Step::OpenSegments => {
-                self.write_segments(storage);
+                self.visited = 0;
+                match self.contents.is_corrupt {
+                    true => Step::Name(Checksum::of(0..usize::MAX)),
+                    false => Step::Write,
+                }
+            }
+            Step::Name(checksum) => {
+                let name = format!("{JOURNAL}.{:08x}.corrupt", checksum.run(&self.window)?);
+                self.set_aside = Some(self.root.join(&name));
+                Step::Write
+            }
+            Step::Write if !has_visited_all => {
+                self.visit_entries(storage, Self::write_entry)?;
                 Step::Write
             }
             Step::Write => {
-                if !self.written.is_empty() {
-                    self.submit(storage, self.root.clone(), sync(&self.written));
-                }
+                self.sync_segments(storage);
                 Step::SyncSegments
             }
             Step::SyncSegments => {
-                let data = WriteData::from_body(Header::EMPTY.encode());
-                let op = match self.set_aside.clone() {
-                    Some(to) => FileOp::Rename {
-                        from: path.clone(),
-                        to,
-                    },
-                    None => FileOp::Write { file, at: 0, data },
-                };
-                self.submit(storage, path, op);
+                self.retire(storage);
                 Step::Retire
             }
             Step::Retire => {
@@ -190,44 +232,81 @@ impl JournalReplay {
         Ok(false)
     }
 
-    fn open_segments(&mut self, storage: &mut StorageQueue) {
-        let entries = take(&mut self.contents.entries);
-        for entry in &entries {
-            let segment = self.segment(&entry.directory, entry.segment);
-            self.open(
-                storage,
-                segment.parent().join(partition_metadata::FILE_NAME),
-            );
-            self.open(storage, segment);
-        }
-        self.contents.entries = entries;
+    fn read(&mut self, storage: &mut StorageQueue, unread: Unread) {
+        let range = self.window.start_read(unread);
+        let len = u32::try_from(range.len()).expect("the file's length is bounded");
+        let (file, at) = (self.journal, range.start as u64);
+        self.submit(storage, self.path(), FileOp::Read { file, at, len });
     }
 
-    fn write_segments(&mut self, storage: &mut StorageQueue) {
-        for entry in take(&mut self.contents.entries) {
-            let path = self.segment(&entry.directory, entry.segment);
-            let topic_id = self.topic_ids.get(&path.parent());
-            let Some((file, Some(len))) = self.files.get_mut(&path) else {
-                continue;
+    /// Visits the entries of the remaining records, as far as those are in memory.
+    fn visit_entries(
+        &mut self,
+        storage: &mut StorageQueue,
+        visit: fn(&mut Self, &mut StorageQueue, Entry),
+    ) -> Result<(), Halt> {
+        while let Some(record) = self.contents.records.get(self.visited) {
+            // Two reads that differ are a fault of the device, and the journal is kept for another attempt.
+            let Some(entries) = record.entries(&self.window)? else {
+                let (path, fault) = (self.path(), StorageFault::new(FaultKind::Io));
+                return Err(Halt::Failed(StartError::Fault { path, fault }));
             };
-            // A segment that has lost fsynced bytes stays short, so that recovery notices. The hole of a corrupt record lies above
-            // the recovery point, where recovery finds it too, and the batches after it can still be salvaged.
-            let leaves_hole = entry.position > *len && !self.contents.is_corrupt;
-            if leaves_hole
-                || topic_id
-                    .is_some_and(|id| !partition_metadata::is_same_topic(*id, entry.topic_id))
-            {
-                continue;
-            }
-            let (file, at, size) = (*file, entry.position, entry.batches.len() as u64);
-            *len = (at + size).max(*len);
-            self.bytes += size;
-            self.written.push(file);
-            let data = WriteData::from_body(entry.batches);
-            self.submit(storage, path, FileOp::Write { file, at, data });
+            let is_valid = format::visit_entries(entries, |entry| visit(self, storage, entry));
+            self.contents.is_corrupt |= !is_valid;
+            self.visited += 1;
         }
-        self.written.sort_unstable();
-        self.written.dedup();
+        Ok(())
+    }
+
+    fn open_segment(&mut self, storage: &mut StorageQueue, entry: Entry) {
+        let segment = self.segment(&entry);
+        self.open(
+            storage,
+            segment.parent().join(partition_metadata::FILE_NAME),
+        );
+        self.open(storage, segment);
+    }
+
+    fn write_entry(&mut self, storage: &mut StorageQueue, entry: Entry) {
+        let path = self.segment(&entry);
+        let topic_id = self.topic_ids.get(&path.parent());
+        let Some((file, Some(len))) = self.files.get_mut(&path) else {
+            return;
+        };
+        // A segment that has lost fsynced bytes stays short, so that recovery notices. The hole of a corrupt record lies above
+        // the recovery point, where recovery finds it too, and the batches after it can still be salvaged.
+        let leaves_hole = entry.position > *len && !self.contents.is_corrupt;
+        if leaves_hole
+            || topic_id.is_some_and(|id| !partition_metadata::is_same_topic(*id, entry.topic_id))
+        {
+            return;
+        }
+
+        let (file, at, size) = (*file, entry.position, entry.batches.len() as u64);
+        *len = (at + size).max(*len);
+        self.bytes += size;
+        self.written.insert(file);
+        let data = WriteData::from_body(entry.batches);
+        self.submit(storage, path, FileOp::Write { file, at, data });
+    }
+
+    fn sync_segments(&mut self, storage: &mut StorageQueue) {
+        if !self.written.is_empty() {
+            let files = self.written.iter().copied().map(sync_target).collect();
+            let dirs = Vec::new();
+            self.submit(storage, self.root.clone(), FileOp::Sync { files, dirs });
+        }
+    }
+
+    /// Empties the journal, or sets it aside.
+    fn retire(&mut self, storage: &mut StorageQueue) {
+        let (file, from) = (self.journal, self.path());
+        let data = WriteData::from_body(Header::EMPTY.encode());
+        let op = match self.set_aside.clone() {
+            Some(to) => FileOp::Rename { from, to },
+            None => FileOp::Write { file, at: 0, data },
+        };
+        self.submit(storage, self.path(), op);
     }
 
     fn finish(&mut self, storage: &mut StorageQueue) -> Replayed {
@@ -260,7 +339,9 @@ impl JournalReplay {
         self.root.join(JOURNAL)
     }
 
-    fn segment(&self, directory: &str, base: Offset) -> FilePath {
-        self.root.join(directory).join(&segment_name(base))
+    fn segment(&self, entry: &Entry) -> FilePath {
+        self.root
+            .join(&entry.directory)
+            .join(&segment_name(entry.segment))
     }
 }

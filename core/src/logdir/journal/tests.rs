@@ -1,21 +1,30 @@
-use bytes::BufMut;
+use bytes::{BufMut, Bytes};
 
 use super::{
-    format::{BLOCK, RING_START, parse, seal},
+    format::{BLOCK, RING_START, seal},
+    reading::{Search, Unread, Window},
     *,
 };
-use crate::{log::tests::disk::Draw, storage::LogDirId};
+use crate::{
+    log::tests::disk::{Disk, Draw, Keep},
+    logdir::StartError,
+    storage::{Completion, LogDirId},
+};
 
 const HEADER: Header = Header { salt: 7, first: 5 };
 
 /// A record with one entry, whose position is its sequence number.
 fn record(salt: u64, sequence: u64, directory: &str, batches: &[u8]) -> Vec<u8> {
+    record_at(salt, sequence, directory, sequence as u32, batches)
+}
+
+fn record_at(salt: u64, sequence: u64, directory: &str, position: u32, batches: &[u8]) -> Vec<u8> {
     let mut record = vec![0; RECORD_HEADER_BYTES];
     record.put_slice(&[1; 16]);
     record.put_u16(directory.len() as u16);
     record.put_slice(directory.as_bytes());
     record.put_i64(0);
-    record.put_u32(sequence as u32);
+    record.put_u32(position);
     record.put_u32(batches.len() as u32);
     record.put_slice(batches);
     let crc = crc32c::crc32c(&record[RECORD_HEADER_BYTES..]);
@@ -32,12 +41,39 @@ fn file(sequences: &[u64]) -> Vec<u8> {
     HEADER.encode().into_iter().chain(records).collect()
 }
 
+/// Returns the positions of the live entries, and whether the file is corrupt. The size of the pieces must not matter.
 fn live(file: Vec<u8>) -> (Vec<u64>, bool) {
-    let contents = parse(&file.into());
-    (
-        contents.entries.iter().map(|it| it.position).collect(),
-        contents.is_corrupt,
-    )
+    let file = Bytes::from(file);
+    let [small, whole] = [30, 1 << 20].map(|piece_bytes| {
+        let mut window = Window::new(file.len(), piece_bytes);
+        let mut search = Search::default();
+        let mut contents = reading(&file, &mut window, |window| search.run(window));
+        let mut positions = Vec::new();
+        for record in contents.records {
+            let entries = reading(&file, &mut window, |window| record.entries(window)).unwrap();
+            contents.is_corrupt |=
+                !format::visit_entries(entries, |it| positions.push(it.position));
+        }
+        (positions, contents.is_corrupt)
+    });
+    assert_eq!(small, whole);
+    whole
+}
+
+fn reading<T>(
+    file: &Bytes,
+    window: &mut Window,
+    mut step: impl FnMut(&Window) -> Result<T, Unread>,
+) -> T {
+    loop {
+        match step(window) {
+            Ok(result) => return result,
+            Err(unread) => {
+                let range = window.start_read(unread);
+                window.on_read(file.slice(range));
+            }
+        }
+    }
 }
 
 #[test]
@@ -159,4 +195,115 @@ fn only_a_full_disk_is_survived_and_not_in_an_fsync() {
         assert_eq!(result.is_err(), is_fatal, "{kind:?} in step {step}");
         assert_eq!(journal.deadline().is_some(), !is_fatal, "a retry is due");
     }
+}
+
+const SEGMENT: &str = "t-0/00000000000000000000.log";
+const BATCH_BYTES: usize = 5_000;
+/// The smallest piece, or one record.
+const PIECE_BYTES: usize = RING_START;
+
+/// Returns a disk with an empty segment and a journal that has wrapped, and the segment after a replay.
+fn wrapped_journal() -> (Disk, Vec<u8>) {
+    let batch = |index: u8| vec![index + 1; BATCH_BYTES];
+    let records = [4, 5, 0, 1, 2, 3].map(|index| {
+        let (sequence, at) = (
+            HEADER.first + u64::from(index),
+            u32::from(index) * BATCH_BYTES as u32,
+        );
+        record_at(HEADER.salt, sequence, "t-0", at, &batch(index))
+    });
+    let (mut disk, root) = (Disk::new(), FilePath::root(LogDirId(0)));
+    let dir = root.join("t-0");
+    disk.run(FileOp::CreateDir { dir: dir.clone() }).unwrap();
+    disk.put(SEGMENT, b"");
+    disk.put(JOURNAL, &[file(&[]), records.concat()].concat());
+    for dir in [root, dir] {
+        disk.run(FileOp::sync_dir(dir)).unwrap();
+    }
+    (disk, (0..6).flat_map(batch).collect())
+}
+
+/// Replays in the smallest pieces until `goes_on` refuses an operation, and checks that one piece at most is in memory.
+fn replay(
+    disk: &mut Disk,
+    mut goes_on: impl FnMut(&mut Disk, &FileOp) -> bool,
+) -> Result<Option<Replayed>, StartError> {
+    let (mut storage, root) = (StorageQueue::default(), FilePath::root(LogDirId(0)));
+    let planted = Capacity::RecoveryChunkBytes.shrunk(PlantedSet::NONE, 1);
+    let mut replay = JournalReplay::start(&mut storage, Owner(1), root, planted);
+    let mut waiting = std::collections::VecDeque::new();
+    loop {
+        waiting.extend(std::iter::from_fn(|| storage.pop()));
+        let bytes = waiting.iter().map(|it| match &it.op {
+            FileOp::Read { len, .. } => *len as usize,
+            FileOp::Write { data, .. } => data.len(),
+            _ => 0,
+        });
+        assert!(bytes.sum::<usize>() <= PIECE_BYTES, "{waiting:?}");
+
+        let op = waiting.pop_front().expect("the replay waits for something");
+        if !goes_on(disk, &op.op) {
+            return Ok(None);
+        }
+        let (id, result) = (op.id, disk.run(op.op));
+        if let Some(replayed) = replay.on_completion(&mut storage, Completion { id, result })? {
+            return Ok(Some(replayed));
+        }
+    }
+}
+
+#[test]
+fn replay_in_pieces_survives_a_crash_at_every_operation() {
+    let (disk, segment) = wrapped_journal();
+    for budget in 0.. {
+        let (mut disk, mut operations) = (disk.clone(), 0..budget);
+        let first = replay(&mut disk, |_, _| operations.next().is_some()).unwrap();
+        for keep in [Keep::All, Keep::None, Keep::Some(budget)] {
+            let mut disk = disk.clone();
+            disk.crash(keep);
+            let second = replay(&mut disk, |_, _| true).unwrap().unwrap();
+            assert!(!second.is_corrupt);
+            assert!(
+                disk.durable_content(SEGMENT) == Some(&segment),
+                "{budget}, {keep:?}"
+            );
+        }
+        if let Some(first) = first {
+            assert_eq!(first.bytes, segment.len() as u64);
+            break;
+        }
+    }
+}
+
+#[test]
+fn corrupt_size_is_not_read_whole_and_the_journal_is_named_after_all_its_bytes() {
+    let (mut disk, mut segment) = wrapped_journal();
+    // The first record of the file, the fifth of the six, now claims 32 KiB more.
+    disk.tamper(JOURNAL, |file| file[RING_START + 6] ^= 0x80);
+    let crc = crc32c::crc32c(disk.content(JOURNAL).unwrap());
+
+    assert!(replay(&mut disk, |_, _| true).unwrap().unwrap().is_corrupt);
+    segment[4 * BATCH_BYTES..5 * BATCH_BYTES].fill(0);
+    assert!(disk.content(SEGMENT) == Some(&segment));
+    assert!(
+        disk.content(&format!("journal.{crc:08x}.corrupt"))
+            .is_some()
+    );
+}
+
+#[test]
+fn record_that_reads_differently_later_is_not_written_and_the_journal_stays() {
+    let (mut disk, segment) = wrapped_journal();
+    let result = replay(&mut disk, |disk, op| {
+        if matches!(op, FileOp::Write { .. }) {
+            disk.tamper(JOURNAL, |file| file[RING_START + 100] = 0);
+        }
+        true
+    });
+    assert!(
+        matches!(result, Err(StartError::Fault { .. })),
+        "{result:?}"
+    );
+    assert!(disk.content(SEGMENT) == Some(&segment[..4 * BATCH_BYTES]));
+    assert!(disk.content(JOURNAL).unwrap().starts_with(&HEADER.encode()));
 }

@@ -10,6 +10,7 @@ use std::{
 
 use seedlog_core::{
     logdir::{JournalReplay, Replayed},
+    planted::PlantedSet,
     storage::{
         Completion, FileId, FileOp, FilePath, LinkCounts, LogDirId, OpResult, Owner, StorageQueue,
     },
@@ -22,7 +23,8 @@ use crate::output::print_note;
 /// Only restores bytes that the broker had written. The caller must hold the directory's lock.
 pub(super) fn replay(root: &Path) -> io::Result<()> {
     let (mut storage, mut files) = (StorageQueue::default(), BTreeMap::<_, PathBuf>::new());
-    let mut replay = JournalReplay::start(&mut storage, Owner(1), FilePath::root(LogDirId(0)));
+    let dir = FilePath::root(LogDirId(0));
+    let mut replay = JournalReplay::start(&mut storage, Owner(1), dir, PlantedSet::NONE);
     let (counts, mut own) = (probe_link_counts(root), BTreeSet::new());
     while let Some(op) = storage.pop() {
         let unshared = match op.op {
