@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     coordinator::shard::{Caller, Effects, ReplyToken, Shard, ShardContext},
+    deadline::earliest,
     event::Event,
     ids::Epoch,
     log::{FetchSlice, ReadError},
@@ -55,8 +56,9 @@ pub(super) struct Hosted<S: Shard> {
     /// The number of the current load; 0 before the first.
     load: u64,
     state: State<S>,
-    /// Requests that the shard has not seen, in arrival order.
-    queue: BTreeMap<ReplyToken, Request>,
+    /// Requests that the shard has not seen, in arrival order, with the time of their arrival. The frontend counts them against
+    /// their connections and the memory budget, as it does every pending request.
+    queue: BTreeMap<ReplyToken, (Instant, Request)>,
     wait_until: Instant,
     effects: Effects<S::Task>,
     append_failure: Option<AppendFailure>,
@@ -112,8 +114,8 @@ impl<S: Shard> Hosted<S> {
         }
     }
 
-    pub(super) fn enqueue(&mut self, token: ReplyToken, request: Request) {
-        self.queue.insert(token, request);
+    pub(super) fn enqueue(&mut self, token: ReplyToken, request: Request, now: Instant) {
+        self.queue.insert(token, (now, request));
     }
 
     pub(super) fn cancel(&mut self, token: ReplyToken) {
@@ -235,7 +237,13 @@ impl<S: Shard> Hosted<S> {
         let deadlines = match &self.state {
             State::Opening => [wait, None],
             State::Loading(_, loader) => [wait, loader.is_throttled().then_some(now)],
-            State::Active(shard, writer) => [shard.deadline(), writer.deadline()],
+            State::Active(shard, writer) => {
+                let timeout_ms = resources.config.commit_timeout_ms;
+                let first = self.queue.values().next();
+                let room =
+                    first.map(|(arrived_at, _)| writer.wait_deadline(*arrived_at, timeout_ms));
+                [shard.deadline(), earliest!(writer.deadline(), room)]
+            }
             State::Failed { retry_at } => [Some(*retry_at), None],
         };
         // Work that is left over continues after other inputs have had a turn.
@@ -276,7 +284,7 @@ impl<S: Shard> Hosted<S> {
             || replica.env.io.planted.has(Planted::SERVE_WHILE_LOADING) && !self.queue.is_empty();
         // The cutover starts a new leader epoch, and so a new load.
         if is_done && replica.partition().is_mirror() {
-            while let Some((token, request)) = self.queue.pop_first() {
+            while let Some((token, (_, request))) = self.queue.pop_first() {
                 let response = shard.read_mirror(&request.body, request.version);
                 resources.replies.push_back((token, Ok(response)));
             }
@@ -318,19 +326,19 @@ impl<S: Shard> Hosted<S> {
         }
         writer.write(replica, &mut self.effects)?;
         let context = context(replica.env, replica.partition(), self.others);
-        while let Some((token, request)) = self.queue.pop_first() {
-            if writer.is_full()
-                || S::is_write(request.body.api())
-                    && replica.partition().check_writable(Acks::All).is_err()
-            {
-                resources
-                    .replies
-                    .push_back((token, Err(ErrorCode::CoordinatorNotAvailable)));
-                continue;
+
+        // The high watermark may have made room.
+        if writer.is_full() {
+            writer.release(replica, &mut resources.replies);
+        }
+        while let Some(first) = self.queue.first_entry() {
+            // A burst waits for room. All later requests wait too, so that none overtakes another.
+            let deadline = writer.wait_deadline(first.get().0, replica.config.commit_timeout_ms);
+            if writer.is_full() && replica.now() < deadline {
+                break;
             }
-            let planted = replica.env.io.planted;
-            if let Err(error) = S::admit(&request.body, request.guard, replica.partition(), planted)
-            {
+            let (token, (_, request)) = first.remove_entry();
+            if let Err(error) = admit::<S>(&request, writer, replica) {
                 resources.replies.push_back((token, Err(error)));
                 continue;
             }
@@ -346,6 +354,7 @@ impl<S: Shard> Hosted<S> {
             shard.handle(&context, &caller, &request.body, &mut self.effects);
             writer.write(replica, &mut self.effects)?;
         }
+
         let now = context.now.instant;
         let is_due = |shard: &S| shard.deadline().is_some_and(|at| at <= now);
         if self.yields_until <= now && is_due(shard) {
@@ -384,6 +393,20 @@ impl<S: Shard> Hosted<S> {
             .env
             .emit(Event::CoordinatorFailed { partition, reason });
     }
+}
+
+fn admit<S: Shard>(
+    request: &Request,
+    writer: &Writer<S::Task>,
+    replica: &Replica<'_, '_>,
+) -> Result<(), ErrorCode> {
+    let (partition, planted) = (replica.partition(), replica.env.io.planted);
+    if writer.is_full()
+        || S::is_write(request.body.api()) && partition.check_writable(Acks::All).is_err()
+    {
+        return Err(ErrorCode::CoordinatorNotAvailable);
+    }
+    S::admit(&request.body, request.guard, partition, planted)
 }
 
 fn context<'broker>(

@@ -131,7 +131,7 @@ impl<S: Shard> Runtime<S> {
         self.reconcile(replicas, env, index, true);
         self.dirty.insert(index);
         match self.shards.get_mut(&index) {
-            Some(shard) => shard.enqueue(token, request),
+            Some(shard) => shard.enqueue(token, request, env.io.now.instant),
             None => self
                 .resources
                 .replies

@@ -13,7 +13,7 @@ use crate::{
     time::Instant,
 };
 
-/// A shard with this many uncommitted bytes rejects requests.
+/// A shard with this many uncommitted bytes takes no further request until some are committed.
 const UNCOMMITTED_BYTES_MAX: usize = 8 << 20;
 /// An upper bound on a record's framing: its lengths, attributes, deltas and header count.
 const RECORD_OVERHEAD: usize = 32;
@@ -26,13 +26,20 @@ struct Held {
     deadline: Instant,
 }
 
+/// A batch that waits for the high watermark.
+#[derive(Debug)]
+struct Uncommitted {
+    end: Offset,
+    bytes: usize,
+    appended_at: Instant,
+}
+
 /// The write path of a loaded shard.
 #[derive(Debug)]
 pub(super) struct Writer<Task> {
     /// The log end that the shard's memory reflects.
     end: Offset,
-    /// The end offset and size of each uncommitted batch.
-    uncommitted: VecDeque<(Offset, usize)>,
+    uncommitted: VecDeque<Uncommitted>,
     uncommitted_bytes: usize,
     /// Requests that the shard has seen, with their response once there is one.
     started: BTreeMap<ReplyToken, Option<ResponseBody>>,
@@ -60,6 +67,13 @@ impl<Task> Writer<Task> {
 
     pub(super) const fn is_full(&self) -> bool {
         self.uncommitted_bytes >= UNCOMMITTED_BYTES_MAX
+    }
+
+    /// Returns when a request stops waiting for room. Once a batch has missed the commit timeout, no room is in sight.
+    pub(super) fn wait_deadline(&self, arrived_at: Instant, timeout_ms: u64) -> Instant {
+        let oldest = self.uncommitted.front();
+        let since = oldest.map_or(arrived_at, |batch| batch.appended_at.min(arrived_at));
+        since.plus_millis(timeout_ms)
     }
 
     pub(super) fn start(&mut self, token: ReplyToken) {
@@ -207,7 +221,11 @@ impl<Task> Writer<Task> {
             )
             .map_err(|error| format!("the log rejected an append: {error:?}"))?;
         self.end += Offset::from(count);
-        self.uncommitted.push_back((self.end, size));
+        self.uncommitted.push_back(Uncommitted {
+            end: self.end,
+            bytes: size,
+            appended_at: replica.now(),
+        });
         self.uncommitted_bytes += size;
         self.check_log_end(replica)
     }
@@ -226,11 +244,8 @@ impl<Task> Writer<Task> {
         } else {
             replica.partition().high_watermark()
         };
-        while let Some(&(end, bytes)) = self.uncommitted.front()
-            && end <= committed
-        {
-            self.uncommitted_bytes -= bytes;
-            self.uncommitted.pop_front();
+        while let Some(batch) = self.uncommitted.pop_front_if(|it| it.end <= committed) {
+            self.uncommitted_bytes -= batch.bytes;
         }
         while let Some(held) = self.held.front()
             && (held.offset <= committed || held.deadline <= replica.now())

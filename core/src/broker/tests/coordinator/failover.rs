@@ -3,9 +3,12 @@
 use super::*;
 use crate::{
     broker::tests::cluster::Net,
-    protocol::messages::{
-        AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequestData,
-        MetadataRequestData, MetadataRequestTopic,
+    protocol::{
+        encode_request,
+        messages::{
+            AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequestData,
+            MetadataRequestData, MetadataRequestTopic,
+        },
     },
 };
 
@@ -102,6 +105,61 @@ fn shard_stops_appending_when_too_much_is_uncommitted() {
         Some(9),
         "each request is 1 MB, and the limit is 8 MiB"
     );
+}
+
+/// The connections of a burst's clients.
+const BURST: std::ops::Range<u64> = 1_000_000..1_000_100;
+
+/// Sends commits of 1 MB from `count` clients at once.
+fn send_burst(net: &mut Net, at: usize, count: u64) {
+    for client in 0..count {
+        let mut request = commit("g", 6 + client.cast_signed(), 4_000);
+        request.topics = vec![request.topics[0].clone(); 250];
+        let frame = encode_request(7, 1, "test", &request).unwrap();
+        let connection = ConnectionId(BURST.start + client);
+        net.feed(
+            at,
+            Call::connected(connection, ([127, 0, 0, 1], 5001).into()),
+        );
+        net.feed(at, Call::request(connection, &frame));
+    }
+}
+
+/// Returns the errors of the responses that those clients have got.
+fn commit_errors(net: &Net) -> Vec<i16> {
+    let decode = |frame| decode_response::<OffsetCommitRequestData>(7, frame).unwrap();
+    let responses = net
+        .outgoing
+        .iter()
+        .filter(|it| BURST.contains(&it.connection.0));
+    responses
+        .map(|it| commit_error(&decode(&it.bytes).1))
+        .collect()
+}
+
+#[test]
+fn burst_of_commits_waits_for_room_and_keeps_its_order() {
+    let (mut net, at) = cluster();
+    send_burst(&mut net, at, 20);
+    assert!(net.run(4_000, |net| net.outgoing.len() == 20));
+    assert_eq!(commit_errors(&net), [0; 20]);
+    assert_eq!(net.committed(at), Ok(25));
+}
+
+#[test]
+fn commit_that_waits_for_room_times_out_and_changes_nothing() {
+    let (mut net, at) = cluster();
+    let followers = [(at + 1) % 3, (at + 2) % 3];
+    followers.into_iter().for_each(|node| net.kill(node));
+    send_burst(&mut net, at, 12);
+    net.run(4_999, |_| false);
+    assert_eq!(commit_errors(&net), [0; 0]);
+    net.run(2, |_| false);
+    assert_eq!(commit_errors(&net), [NOT_AVAILABLE; 12]);
+
+    followers.into_iter().for_each(|node| net.start(node));
+    net.run(30_000, |_| false);
+    assert_eq!(net.committed(at), Ok(14), "nine commits were appended");
 }
 
 #[test]
