@@ -42,9 +42,14 @@ impl MemoryBudget {
         self.bytes / 4
     }
 
-    /// Returns the share for fetches that are reading from disk.
+    /// Returns the share for what recoveries and truncations read.
     pub(crate) const fn reads(self) -> usize {
         self.bytes / 8
+    }
+
+    /// Returns the room for the one large batch that is decompressed at a time, which is in addition to the budget.
+    pub(crate) const fn decompressed_batch(self) -> usize {
+        self.bytes / 2
     }
 
     /// Returns the size of the cache of downloaded blocks, which is in addition to the budget.

@@ -55,7 +55,7 @@ impl ReplicaManager {
         }
 
         let (config, tiers) = local_config(env.cluster(), topic);
-        let settings = Arc::new(TopicSettings::from(&config));
+        let settings = Arc::new(TopicSettings::new(&config, self.memory));
         let is_throttled = lists_throttled_replicas(env.cluster().image().topic_configs(topic));
         for slot in slots {
             self.tiering.update(env, &mut self.partitions, slot, tiers);

@@ -100,6 +100,7 @@ impl<'a> Env<'a> {
 #[derive(Debug)]
 pub(crate) struct ReplicaManager {
     node_id: NodeId,
+    memory: MemoryBudget,
     partitions: Partitions,
     logs: LogManager,
     /// As last applied to the partitions.
@@ -123,6 +124,7 @@ impl ReplicaManager {
     ) -> Self {
         Self {
             node_id,
+            memory,
             partitions: Partitions::new(FLUSHER).within(memory, planted),
             logs: LogManager::new(root),
             topic_defaults: configs::TopicDefaults::default(),

@@ -184,7 +184,7 @@ impl ReplicaManager {
         let is_missing = hint.shared_name && !self.logs.was_found(&name);
         let (config, tiers) = local_config(cluster, name.topic.as_str());
         let new = NewPartition {
-            settings: Arc::new(TopicSettings::from(&config)),
+            settings: Arc::new(TopicSettings::new(&config, self.memory)),
             name: name.clone(),
             topic_id,
             root: self.logs.root().clone(),

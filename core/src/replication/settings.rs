@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::FlushPolicy;
 use crate::{
     batch::{self, Compression, ProduceRules},
-    config::{self, CompressionType, LogConfig},
+    config::{self, CompressionType, LogConfig, MemoryBudget},
     log,
 };
 
@@ -22,8 +22,10 @@ pub struct TopicSettings {
     pub min_insync_replicas: usize,
 }
 
-impl From<&LogConfig> for TopicSettings {
-    fn from(config: &LogConfig) -> Self {
+impl TopicSettings {
+    /// Derives the settings on a broker with this budget.
+    #[must_use]
+    pub fn new(config: &LogConfig, memory: MemoryBudget) -> Self {
         let flush_policy = if config.is_durable() {
             FlushPolicy::Durable
         } else {
@@ -31,16 +33,18 @@ impl From<&LogConfig> for TopicSettings {
         };
         Self {
             log: Arc::new(config.clone()),
-            produce_rules: produce_rules(config),
+            produce_rules: produce_rules(config, memory),
             flush_policy,
             min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
         }
     }
 }
 
-fn produce_rules(config: &LogConfig) -> ProduceRules {
+fn produce_rules(config: &LogConfig, memory: MemoryBudget) -> ProduceRules {
     let size = |bytes: u32| usize::try_from(bytes).unwrap_or(usize::MAX);
     let defaults = ProduceRules::default();
+    // A batch is decompressed whole, so a few kilobytes could otherwise exhaust a small container.
+    let unpacked_bytes = defaults.unpacked_bytes_max.min(memory.decompressed_batch());
     ProduceRules {
         max_message_bytes: size(config.max_message_bytes),
         segment_bytes: size(config.segment_bytes),
@@ -54,7 +58,7 @@ fn produce_rules(config: &LogConfig) -> ProduceRules {
         compression: compression(config),
         unpacked_bytes_max: size(config.max_message_bytes)
             .saturating_mul(4)
-            .clamp(defaults.unpacked_bytes_max, log::RECORDS_BYTES_MAX),
+            .clamp(unpacked_bytes, log::RECORDS_BYTES_MAX),
         ..defaults
     }
 }
