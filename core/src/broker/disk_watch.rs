@@ -74,8 +74,14 @@ impl DiskWatch {
         if self.tick_ms == 0 || matches!(op.op, FileOp::RemoveDir { .. } | FileOp::Close { .. }) {
             return;
         }
-        self.pending
-            .push_back((op.id.seq, matches!(op.op, FileOp::Sync { .. })));
+        let entry = (op.id.seq, matches!(op.op, FileOp::Sync { .. }));
+        if self.pending.back() < Some(&entry) {
+            self.pending.push_back(entry);
+        } else {
+            // A recovery's read has waited for memory.
+            let at = self.pending.partition_point(|it| *it < entry);
+            self.pending.insert(at, entry);
+        }
         self.next_tick
             .get_or_insert_with(|| now.plus_millis(self.tick_ms));
     }
@@ -274,6 +280,19 @@ mod tests {
             }
         });
         assert_eq!(changes, [18]);
+    }
+
+    #[test]
+    fn operation_that_reaches_the_driver_late_is_no_stall_once_it_completes() {
+        let mut bench = Bench::new();
+        bench.seq = 10;
+        let later = [(); 3].map(|()| bench.fsync());
+        bench.seq = 0;
+        let delayed = bench.fsync();
+        for id in [delayed].into_iter().chain(later) {
+            bench.watch.on_completed(id);
+        }
+        assert_eq!(bench.run(100, |_| {}), [0_u64; 0]);
     }
 
     #[test]

@@ -51,7 +51,7 @@ capacities! {
     RequestMemory = 128 * MIB, Size(256 * KIB);
     /// Unsent responses to clients.
     ResponseMemory = 64 * MIB, Size(128 * KIB);
-    /// The buffers of consumers' disk reads.
+    /// What the recoveries and truncations of all logs have read.
     ReadMemory = 32 * MIB, Size(512 * KIB);
     /// The tail caches of all logs.
     TailCacheMemory = 32 * MIB, Size(2 * KIB);
@@ -128,7 +128,7 @@ capacities! {
     BackgroundRecoveries = 64, Capped(1);
     /// The reads at once that confirm the epochs and segments of one log.
     RecoveryReads = 16, Size(1);
-    /// One read of a recovery.
+    /// One read of a recovery, or of the journal's replay.
     RecoveryChunkBytes = MIB, Size(KIB);
     /// One read of a replay of the producer state.
     ProducerReplayBytes = MIB, Size(KIB);

@@ -198,6 +198,21 @@ impl StorageQueue {
         })
     }
 
+    /// Takes back the operations from position `first` on, to delay some. The caller keeps the order of those on one file.
+    pub(crate) fn take_from(&mut self, first: usize) -> VecDeque<StorageOp> {
+        self.ops.split_off(first)
+    }
+
+    /// Queues an operation from [`Self::take_from`] again.
+    pub(crate) fn put_back(&mut self, op: StorageOp) {
+        self.ops.push_back(op);
+    }
+
+    /// Returns how many operations the driver has not seen yet.
+    pub(crate) fn len(&self) -> usize {
+        self.ops.len()
+    }
+
     /// Returns whether the driver has taken all operations.
     #[must_use]
     pub fn is_empty(&self) -> bool {

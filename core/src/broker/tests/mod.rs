@@ -29,6 +29,7 @@ mod session;
 mod share;
 mod sick_node;
 pub(super) mod single;
+mod small_budget;
 mod tiering;
 mod transaction;
 mod turns;

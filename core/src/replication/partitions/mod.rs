@@ -2,6 +2,7 @@
 
 mod opening;
 mod reading;
+mod recovery_memory;
 mod remote;
 mod scan;
 mod stepping;
@@ -14,6 +15,7 @@ use std::{
     sync::Arc,
 };
 
+use self::recovery_memory::RecoveryMemory;
 pub(crate) use self::scan::SlotScan;
 use super::{
     AckToken, Acks, AppendRejection, FetchRejection, FollowerFetch, KnownBroker, KnownBrokers,
@@ -62,6 +64,7 @@ pub struct Partitions {
     names: BTreeMap<Uuid, TopicName>,
     group_commit: GroupCommit,
     opening: opening::OpenQueue,
+    recovery_memory: RecoveryMemory,
     timers: timers::Timers,
     step: stepping::StepOutput,
     outcomes: VecDeque<Outcome>,
@@ -88,6 +91,7 @@ impl Partitions {
             names: BTreeMap::new(),
             group_commit: GroupCommit::new(flush_owner),
             opening: opening::OpenQueue::default(),
+            recovery_memory: RecoveryMemory::new(MemoryBudget::DEFAULT, PlantedSet::NONE),
             timers: timers::Timers::default(),
             step: stepping::StepOutput::default(),
             outcomes: VecDeque::new(),
@@ -104,6 +108,7 @@ impl Partitions {
     }
 
     pub(crate) fn within(mut self, memory: MemoryBudget, planted: PlantedSet) -> Self {
+        self.recovery_memory = RecoveryMemory::new(memory, planted);
         self.tail_caches = TailCaches::new(memory, planted);
         self.remote = remote::Remote::new(memory, planted);
         self
@@ -259,9 +264,11 @@ impl Partitions {
         slot: SlotId,
         completion: Completion,
     ) {
+        self.recovery_memory.on_completion(completion.id);
         self.with(context, slot, |partition, log, effects| {
             partition.on_completion(log, completion, effects);
         });
+        self.recovery_memory.admit(context.storage);
     }
 
     /// Runs the timers of the partitions whose deadline has passed. [`Self::deadline`] stays in the past while some are left.

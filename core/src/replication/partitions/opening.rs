@@ -1,4 +1,4 @@
-//! Limits how many logs recover at once. One request can name every partition, and each recovery holds buffers and file descriptors.
+//! Limits how many logs recover at once. One request can name every partition, and each recovery holds file descriptors.
 
 use std::collections::{BTreeSet, VecDeque};
 

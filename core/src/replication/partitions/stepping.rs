@@ -5,7 +5,7 @@ use std::mem::take;
 use super::{Context, Partitions, stragglers};
 use crate::{
     deadline::earliest,
-    log::{LogContext, LogEvent},
+    log::{LogContext, LogEvent, LogState},
     replication::{Effects, Outcome, Partition, SlotId},
 };
 
@@ -27,6 +27,7 @@ impl Partitions {
         #[cfg(test)]
         crate::work::visits::add(1);
         let partition = self.slots.get_mut(slot.as_usize())?.as_mut()?;
+        let first_op = context.storage.len();
         let mut log = LogContext {
             now: context.now,
             storage: context.storage,
@@ -36,6 +37,8 @@ impl Partitions {
         let cached = partition.log().tail_cache_bytes();
         self.group_commit.before_step(partition);
         let result = step(partition, &mut log, &mut self.step.effects);
+        let is_opening = partition.log().state() == LogState::Opening;
+        (self.recovery_memory).after_step(context.storage, first_op, is_opening);
         self.end_step(context, slot, cached);
         Some(result)
     }
