@@ -51,6 +51,7 @@ pub struct Site {
     binary: PathBuf,
     pub(crate) environment: Vec<(&'static str, PathBuf)>,
     open_files: Option<u32>,
+    cgroup: Option<PathBuf>,
 }
 
 impl Site {
@@ -98,6 +99,7 @@ impl Site {
             binary: paths::binary(),
             environment: Vec::new(),
             open_files: None,
+            cgroup: None,
         }
     }
 
@@ -120,6 +122,11 @@ impl Site {
     /// Sets the soft and the hard limit of open files, from the next start on.
     pub fn limit_open_files(&mut self, limit: u32) {
         self.open_files = Some(limit);
+    }
+
+    /// Runs the node in the cgroup with this directory, from the next start on.
+    pub fn join_cgroup(&mut self, dir: &Path) {
+        self.cgroup = Some(dir.to_owned());
     }
 
     pub fn environment(&self) -> Vec<(&'static str, PathBuf)> {
@@ -222,7 +229,10 @@ impl Site {
         let binary = &self.binary;
         let limit = (self.open_files).map(|limit| format!("ulimit -n {limit} && exec \"$@\""));
         let limit = limit.iter().flat_map(|script| ["sh", "-c", script, "sh"]);
-        let mut command = match &Vec::from_iter(limit.chain(wrapper.iter().copied()))[..] {
+        let join = "echo $$ >\"$0/cgroup.procs\" && exec \"$@\"";
+        let cgroup = (self.cgroup.iter()).map(|dir| dir.to_str().expect("the path is UTF-8"));
+        let shells = limit.chain(cgroup.flat_map(|dir| ["sh", "-c", join, dir]));
+        let mut command = match &Vec::from_iter(shells.chain(wrapper.iter().copied()))[..] {
             [] => Command::new(binary),
             [first, rest @ ..] => {
                 let mut command = Command::new(first);
