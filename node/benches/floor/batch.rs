@@ -1,16 +1,11 @@
 //! Pre-encoded Produce requests.
 
 use bytes::Bytes;
-use seedlog_core::{
-    batch::{BatchBuilder, Compression, NewRecord},
-    protocol::{
-        KafkaString, encode_request,
-        messages::wire::produce_request::{
-            PartitionProduceData, ProduceRequestData, TopicProduceData,
-        },
-    },
+use seedlog_core::protocol::{
+    KafkaString, encode_request,
+    messages::wire::produce_request::{PartitionProduceData, ProduceRequestData, TopicProduceData},
 };
-use seedlog_test_support::data::now_ms;
+use seedlog_test_support::{data::now_ms, load};
 
 /// A Produce request and the position of its batch. The partition index is a few bytes before the batch.
 #[derive(Clone, Debug)]
@@ -53,22 +48,7 @@ impl Request {
 
 /// Makes a batch whose request is about `request_bytes` long.
 pub(crate) fn batch(request_bytes: usize) -> Bytes {
-    let records = (request_bytes / 1024).max(1);
-    let timestamp = now_ms();
-    // A record has about ten bytes around its value, a batch and a request about 150.
-    let value_bytes = (request_bytes - 150) / records - 10;
-    let value: Vec<u8> = (0..=250).cycle().take(value_bytes).collect();
-    let mut builder = BatchBuilder::new(Compression::None);
-    for _ in 0..records {
-        let record = NewRecord {
-            timestamp,
-            key: None,
-            value: Some(&value),
-            headers: &[],
-        };
-        builder.append(&record).unwrap();
-    }
-    builder.build().unwrap()
+    load::batch(request_bytes, now_ms()).into()
 }
 
 pub(crate) fn batch_bytes(batch: &[u8]) -> usize {

@@ -2,21 +2,23 @@
 
 use std::{
     cell::Cell,
+    collections::BTreeMap,
     fs,
     net::SocketAddr,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use seedlog_test_support::{
     application::wait_until,
     broker::{Process, Site, free_ports},
+    load::Topic,
     raw::Connection,
+    security::Certificates,
     tools,
 };
 
-use crate::workloads::Flush;
+use crate::workloads::{Flush, Workload};
 
 /// The options of Kafka's own start script, and one that keeps the compilers' CPU time visible.
 const JVM: [&str; 7] = [
@@ -29,7 +31,7 @@ const JVM: [&str; 7] = [
     "-XX:-UseDynamicNumberOfCompilerThreads",
 ];
 
-const TICKS_PER_SECOND: f64 = 100.0;
+pub(crate) const TICKS_PER_SECOND: f64 = 100.0;
 
 pub(crate) enum Product {
     Seedlog,
@@ -49,11 +51,11 @@ impl Product {
 }
 
 pub(crate) struct Cluster {
+    pub(crate) name: &'static str,
     pub(crate) is_kafka: bool,
     pub(crate) address: SocketAddr,
     pub(crate) tls_address: SocketAddr,
-    /// A self-signed certificate and its key.
-    pub(crate) pem: PathBuf,
+    pub(crate) certificates: Certificates,
     processes: Vec<Process>,
     dir: PathBuf,
     topics: Cell<usize>,
@@ -72,7 +74,7 @@ impl Cluster {
         environment: &[(&'static str, PathBuf)],
     ) -> Self {
         let dir = root.join(product.name().to_lowercase());
-        let pem = self_signed(&dir);
+        let certificates = Certificates::generate();
         let ports: [SocketAddr; 9] = free_ports();
         let nodes = || (1..=brokers).zip(ports.as_chunks::<3>().0);
         let voters: Vec<String> = nodes()
@@ -88,7 +90,7 @@ impl Cluster {
                  share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
                  log.segment.delete.delay.ms=100\nlog.initial.task.delay.ms=100\n{more}",
                 voters.join(","),
-                pem.display()
+                certificates.pem("node")
             );
             let mut site = Site::with(&dir.join(id.to_string()), *plain, &settings);
             site.set_environment(environment);
@@ -107,10 +109,11 @@ impl Cluster {
             seen.is_ok_and(|seen| seen == processes.len())
         });
         Self {
+            name: product.name(),
             is_kafka: matches!(product, Product::Kafka),
             address: ports[0],
             tls_address: ports[1],
-            pem,
+            certificates,
             processes,
             dir,
             topics: Cell::new(0),
@@ -168,6 +171,16 @@ impl Cluster {
         }
     }
 
+    /// Prepares the raw load for one of this cluster's topics.
+    pub(crate) fn locate<'a>(&'a self, topic: &'a str, workload: &Workload) -> Topic<'a> {
+        let (address, certificates) = if workload.uses_tls {
+            (self.tls_address, Some(&self.certificates))
+        } else {
+            (self.address, None)
+        };
+        Topic::locate(address, certificates, topic, workload.partitions)
+    }
+
     pub(crate) fn log_dir(&self, id: i16) -> PathBuf {
         self.dir.join(format!("{id}/data"))
     }
@@ -191,11 +204,25 @@ impl Cluster {
         ticks / TICKS_PER_SECOND
     }
 
+    /// The CPU time of each living thread, to the nanosecond.
+    pub(crate) fn thread_seconds(&self) -> BTreeMap<PathBuf, f64> {
+        let times = self.threads().filter_map(|thread| {
+            let text = fs::read_to_string(thread.join("schedstat")).ok()?;
+            let nanos: f64 = text.split(' ').next()?.parse().ok()?;
+            Some((thread, nanos / 1e9))
+        });
+        times.collect()
+    }
+
     /// How often a thread has slept, for the disk too.
     pub(crate) fn wake_ups(&self) -> f64 {
         self.sum_threads("status", |text| {
             value_of(text, "\nvoluntary_ctxt_switches:")?.parse().ok()
         })
+    }
+
+    pub(crate) fn read_bytes(&self) -> f64 {
+        self.sum("io", |text| value_of(text, "\nread_bytes:"))
     }
 
     pub(crate) fn write_bytes(&self) -> f64 {
@@ -207,13 +234,15 @@ impl Cluster {
     }
 
     fn sum_threads(&self, file: &str, find: impl Fn(&str) -> Option<f64>) -> f64 {
-        let threads = self
-            .pids()
-            .into_iter()
-            .flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")).unwrap());
-        threads
-            .filter_map(|it| find(&fs::read_to_string(it.ok()?.path().join(file)).ok()?))
+        self.threads()
+            .filter_map(|thread| find(&fs::read_to_string(thread.join(file)).ok()?))
             .sum()
+    }
+
+    fn threads(&self) -> impl Iterator<Item = PathBuf> {
+        let pids = self.pids().into_iter();
+        let threads = pids.flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")).unwrap());
+        threads.filter_map(|entry| Some(entry.ok()?.path()))
     }
 
     pub(crate) fn rss_mib(&self) -> f64 {
@@ -246,17 +275,4 @@ fn holds_large_deleted_file(pid: u32) -> bool {
     descriptors
         .filter_map(|entry| fs::metadata(entry.ok()?.path()).ok())
         .any(|file| file.nlink() == 0 && file.len() > 1 << 20)
-}
-
-fn self_signed(dir: &Path) -> PathBuf {
-    let arguments = "req -x509 -newkey rsa:2048 -nodes -keyout - -subj /CN=bench -addext subjectAltName=IP:127.0.0.1";
-    let output = Command::new("openssl")
-        .args(arguments.split(' '))
-        .output()
-        .expect("openssl is installed");
-    assert!(output.status.success(), "{output:?}");
-    fs::create_dir_all(dir).unwrap();
-    let pem = dir.join("broker.pem");
-    fs::write(&pem, output.stdout).unwrap();
-    pem
 }

@@ -1,10 +1,11 @@
-//! One run of the load generator, `node/tests/clients/go/load`.
+//! One round of a workload, by default with the franz-go load generator, `node/tests/clients/go/load`.
 
 use std::{
     io::{BufRead, BufReader},
     path::PathBuf,
     process::{Command, Stdio},
     sync::LazyLock,
+    time::Duration,
 };
 
 use seedlog_test_support::tools;
@@ -12,41 +13,13 @@ use serde_json::Value;
 
 use crate::{
     cluster::Cluster,
-    workloads::{Flush, Workload},
+    raw,
+    sample::{Meter, Sample},
+    workloads::{Flush, Load, Workload},
 };
 
 pub(crate) static GENERATOR: LazyLock<PathBuf> =
     LazyLock::new(|| tools::install("client-tools", "clients").join("go-load"));
-
-pub(crate) struct Sample {
-    /// Of record values, before compression.
-    pub(crate) bytes: f64,
-    pub(crate) seconds: f64,
-    pub(crate) rss_mib: f64,
-    pub(crate) requests: f64,
-    /// The share of the CPU time that the JVM spent compiling.
-    pub(crate) compiler_share: f64,
-    /// The MB/s of the disk alone in the same round, divided among the brokers that share it.
-    pub(crate) disk_rate: Option<f64>,
-    cpu_seconds: f64,
-    /// Latencies in ascending order.
-    millis: Vec<f64>,
-}
-
-impl Sample {
-    /// CPU seconds per byte, or per timed operation.
-    pub(crate) fn cpu_per_unit(&self) -> f64 {
-        self.cpu_seconds / self.bytes.max(self.millis.len() as f64)
-    }
-
-    pub(crate) fn max_millis(&self) -> f64 {
-        self.millis[self.millis.len() - 1]
-    }
-
-    pub(crate) fn quantile(&self, share: f64) -> f64 {
-        self.millis[(self.millis.len() as f64 * share) as usize]
-    }
-}
 
 pub(crate) fn measure(
     cluster: &Cluster,
@@ -55,7 +28,13 @@ pub(crate) fn measure(
     seconds: usize,
 ) -> Sample {
     cluster.with_topic(workload.partitions, flush, |topic| {
-        run(cluster, workload, topic, seconds, || ())
+        let time = Duration::from_secs(seconds as u64);
+        match workload.load {
+            Load::FranzGo => run(cluster, workload, topic, seconds, || ()),
+            Load::Produce { batch_kib } => raw::produce(cluster, workload, topic, batch_kib, time),
+            Load::Lookups => raw::look_up(cluster, workload, topic, time),
+            Load::Backlog { .. } => unreachable!("a backlog has rounds of its own"),
+        }
     })
 }
 
@@ -77,7 +56,7 @@ pub(crate) fn run(
         command
             .arg(format!("-brokers={}", cluster.tls_address))
             .arg("-ca")
-            .arg(&cluster.pem);
+            .arg(cluster.certificates.pem("ca"));
     } else {
         command.arg(format!("-brokers={}", cluster.address));
     }
@@ -86,12 +65,10 @@ pub(crate) fn run(
         .lines()
         .map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("ready"));
-    let cpu_before = cluster.cpu_seconds();
-    let compiler_before = cluster.compiler_seconds();
+    let meter = Meter::start(cluster);
     meanwhile();
     let line = lines.next();
-    let (cpu_seconds, rss_mib) = (cluster.cpu_seconds() - cpu_before, cluster.rss_mib());
-    let compiler_share = (cluster.compiler_seconds() - compiler_before) / cpu_seconds;
+    let sample = meter.stop();
     assert!(child.wait().unwrap().success());
     let result: Value = serde_json::from_str(&line.unwrap()).unwrap();
     Sample {
@@ -104,9 +81,6 @@ pub(crate) fn run(
             .filter_map(Value::as_f64)
             .collect(),
         requests: result["requests"].as_f64().unwrap(),
-        compiler_share,
-        rss_mib,
-        disk_rate: None,
-        cpu_seconds,
+        ..sample
     }
 }

@@ -7,19 +7,29 @@
 //! Each word selects the workloads whose name contains it. `SEEDLOG_BENCH_ROUNDS` (default 4) and `SEEDLOG_BENCH_SECONDS` (default 10)
 //! set the effort. `SEEDLOG_BENCH_BASELINE` names an earlier `seedlog` binary to measure as well. It prints a Markdown table and writes `target/kafka-bench/chart.svg`.
 //!
+//! The workloads whose names start with `raw` use a load that costs almost nothing, even unoptimised. This measures another binary:
+//!
+//! ```text
+//! SEEDLOG_BIN=PATH cargo test --bench kafka -- 'raw backlog'
+//! ```
+//!
 //! `deletion`, `compaction`, `cleaner lag`, `scale` and `log size` have their own tables. `restart` is the `kill -9` part of `scale`.
 //! `counts` needs root, and runs only if it is named.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark stops at the first error")]
 
 mod background;
+mod backlog;
 mod cluster;
 mod counts;
 mod disk;
 mod load;
 mod log_size;
+mod page_cache;
+mod raw;
 mod report;
 mod rounds;
+mod sample;
 mod scale;
 mod workloads;
 
@@ -29,10 +39,10 @@ use seedlog_test_support::paths;
 
 use crate::{
     cluster::{Cluster, Product},
-    load::Sample,
     report::Report,
+    sample::Sample,
     scale::Scope,
-    workloads::{DISK_SHARE, Flush, Policy, WORKLOADS, Workload},
+    workloads::{DISK_SHARE, Flush, Load, Policy, WORKLOADS, Workload},
 };
 
 const WARM_UP_ROUNDS_MAX: usize = 8;
@@ -65,7 +75,11 @@ fn main() {
         let start = |product| Cluster::start(product, workloads[0].brokers, &dir, "");
         let clusters: Vec<Cluster> = products.iter().map(start).collect();
         for workload in workloads {
-            disk_rates.extend(compare(&clusters, workload, &dir, &mut report));
+            if let Load::Backlog { batch_kib } = workload.load {
+                backlog::compare(&clusters, workload, batch_kib, &mut report);
+            } else {
+                disk_rates.extend(compare(&clusters, workload, &dir, &mut report));
+            }
         }
     }
     if !disk_rates.is_empty() {
@@ -121,18 +135,9 @@ fn seconds() -> usize {
 }
 
 /// Loads Kafka until its JVM has nearly stopped compiling. CPU time alone is too noisy to show that.
-fn warm_up(kafka: &Cluster, workload: &Workload, flush: Flush) {
-    let workload = &Workload {
-        flags: workload.warm_up_flags.unwrap_or(workload.flags),
-        ..*workload
-    };
-    for round in 1..=WARM_UP_ROUNDS_MAX {
-        let sample = load::measure(
-            kafka,
-            workload,
-            flush,
-            WARM_UP_SECONDS * workload.brokers as usize,
-        );
+fn warm_up(workload: &Workload, rounds_max: usize, mut measure: impl FnMut() -> Sample) {
+    for round in 1..=rounds_max {
+        let sample = measure();
         let (cost, share) = (sample.cpu_per_unit() * 1e9, sample.compiler_share);
         eprintln!(
             "{}, warm-up {round}: {cost:.2} CPU ns per unit, {share:.2} of it compiling",
@@ -166,7 +171,14 @@ fn compare(clusters: &[Cluster], workload: &Workload, dir: &Path, report: &mut R
     subjects.sort_unstable();
     subjects.dedup();
     for (_, flush) in subjects.iter().filter(|(side, _)| *side == KAFKA) {
-        warm_up(&clusters[KAFKA], workload, *flush);
+        let workload = &Workload {
+            flags: workload.warm_up_flags.unwrap_or(workload.flags),
+            ..*workload
+        };
+        let seconds = WARM_UP_SECONDS * workload.brokers as usize;
+        warm_up(workload, WARM_UP_ROUNDS_MAX, || {
+            load::measure(&clusters[KAFKA], workload, *flush, seconds)
+        });
     }
 
     let needs_disk = workload.metrics.iter().any(|it| it.unit == DISK_SHARE.unit);

@@ -2,7 +2,7 @@
 
 use crate::{
     KAFKA,
-    load::Sample,
+    sample::Sample,
     workloads::{Metric, THROUGHPUT},
 };
 

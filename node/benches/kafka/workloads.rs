@@ -1,6 +1,6 @@
 //! The workloads and their metrics.
 
-use crate::load::Sample;
+use crate::sample::Sample;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Flush {
@@ -49,6 +49,14 @@ const CPU_PER_RECORD: Metric = Metric {
     unit: "CPU µs/record",
     of: |sample| sample.cpu_per_unit() * 100.0 * 1e6,
 };
+const LOOKUPS: Metric = Metric {
+    unit: "lookups/ms",
+    of: |sample| sample.lookups / 1e3 / sample.seconds,
+};
+const CPU_PER_LOOKUP: Metric = Metric {
+    unit: "CPU µs/lookup",
+    of: |sample| sample.cpu_per_unit() * 1e6,
+};
 const RSS: Metric = Metric {
     unit: "RSS MiB",
     of: |sample| sample.rss_mib,
@@ -66,8 +74,18 @@ const P999: Metric = Metric {
     of: |sample| sample.quantile(0.999),
 };
 
+/// What the clients do. All but the first use the raw load, with which the broker is the limit.
+#[derive(Clone, Copy)]
+pub(crate) enum Load {
+    FranzGo,
+    Produce { batch_kib: usize },
+    Backlog { batch_kib: usize },
+    Lookups,
+}
+
 pub(crate) struct Workload {
     pub(crate) name: &'static str,
+    pub(crate) load: Load,
     /// Also the replication factor.
     pub(crate) brokers: i16,
     pub(crate) partitions: i32,
@@ -84,6 +102,7 @@ pub(crate) struct Workload {
 
 pub(crate) const BASE: Workload = Workload {
     name: "",
+    load: Load::FranzGo,
     brokers: 1,
     partitions: 6,
     uses_tls: false,
@@ -114,7 +133,47 @@ const FIXED_RATE: Workload = Workload {
     ..BASE
 };
 
+const fn produce(name: &'static str, partitions: i32, batch_kib: usize) -> Workload {
+    Workload {
+        name,
+        load: Load::Produce { batch_kib },
+        partitions,
+        policies: &[DEFAULTS],
+        ..BASE
+    }
+}
+
+const fn backlog(name: &'static str, partitions: i32, batch_kib: usize) -> Workload {
+    Workload {
+        name,
+        load: Load::Backlog { batch_kib },
+        partitions,
+        ..BASE
+    }
+}
+
 pub(crate) const WORKLOADS: &[Workload] = &[
+    produce("raw produce, 6 partitions, 16 KiB", 6, 16),
+    produce("raw produce, 100 partitions, 16 KiB", 100, 16),
+    produce("raw produce, 1,000 partitions, 16 KiB", 1000, 16),
+    produce("raw produce, 6 partitions, 256 KiB", 6, 256),
+    backlog("raw backlog, 6 partitions, 16 KiB", 6, 16),
+    backlog("raw backlog, 6 partitions, 256 KiB", 6, 256),
+    backlog("raw backlog, 100 partitions, 16 KiB", 100, 16),
+    backlog("raw backlog, 100 partitions, 256 KiB", 100, 256),
+    backlog("raw backlog, 1,000 partitions, 16 KiB", 1000, 16),
+    backlog("raw backlog, 1,000 partitions, 256 KiB", 1000, 256),
+    Workload {
+        uses_tls: true,
+        ..backlog("raw TLS backlog", 6, 16)
+    },
+    Workload {
+        name: "raw lookups by time",
+        load: Load::Lookups,
+        partitions: 100,
+        metrics: &[LOOKUPS, CPU_PER_LOOKUP],
+        ..BASE
+    },
     Workload {
         name: "Produce, 6 partitions",
         policies: &[NO_FSYNC, FSYNC, DEFAULTS],
@@ -179,6 +238,10 @@ pub(crate) const WORKLOADS: &[Workload] = &[
         partitions: 1000,
         policies: &[DEFAULTS],
         ..BASE
+    },
+    Workload {
+        brokers: 3,
+        ..produce("raw produce, three brokers", 6, 16)
     },
     Workload {
         name: "Produce, three brokers",

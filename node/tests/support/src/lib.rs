@@ -14,6 +14,7 @@ pub mod issuer;
 pub mod linked_node;
 pub mod linking;
 pub mod links;
+pub mod load;
 pub mod node;
 pub mod paths;
 pub mod preload;

@@ -101,6 +101,6 @@ impl<'a> Input<'a> {
     }
 }
 
-pub(super) fn count(size: usize) -> i32 {
+pub(crate) fn count(size: usize) -> i32 {
     i32::try_from(size).expect("a small request")
 }

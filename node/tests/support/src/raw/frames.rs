@@ -49,6 +49,22 @@ impl Connection {
     }
 }
 
+impl io::Read for Connection {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.reader().read(buffer)
+    }
+}
+
+impl io::Write for Connection {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.writer().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.writer().flush()
+    }
+}
+
 /// Adds the size prefix to a frame.
 pub fn framed(frame: &[u8]) -> Vec<u8> {
     let size = u32::try_from(frame.len()).expect("a frame below 4 GiB");

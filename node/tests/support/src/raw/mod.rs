@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use self::bytes::count;
+pub(crate) use self::bytes::count;
 pub use self::{
     batch::Batch,
     bytes::{Input, Output},

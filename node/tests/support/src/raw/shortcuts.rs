@@ -48,6 +48,12 @@ impl Connection {
         self.configure(TOPIC, topic, key, value);
     }
 
+    /// Sets a group config with IncrementalAlterConfigs.
+    pub fn configure_group(&mut self, group: &str, key: &str, value: &str) {
+        const GROUP: u8 = 32;
+        self.configure(GROUP, group, key, value);
+    }
+
     fn configure(&mut self, resource_type: u8, name: &str, key: &str, value: &str) {
         const SET: u8 = 0;
         let mut body = Output::default();
