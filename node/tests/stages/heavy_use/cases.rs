@@ -1,4 +1,4 @@
-//! The workloads: a table that covers every pair of values, and some with a purpose of their own.
+//! The workloads of franz-go: a table that covers every pair of values, and some with a purpose of their own.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,7 @@ use self::{
     Clients::{Few, Many, Slow},
     Kind::{Compacted, Mirror, Plain, Share, Tiered, Transactional},
 };
+use crate::nodes::Setup;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -45,6 +46,17 @@ pub(crate) struct Case {
     pub(crate) has_few_files: bool,
     pub(crate) io_threads: usize,
     pub(crate) nodes: usize,
+}
+
+impl Case {
+    pub(crate) fn setup(&self) -> Setup {
+        Setup {
+            compacts: self.kind == Compacted,
+            has_few_files: self.has_few_files,
+            io_threads: Some(self.io_threads),
+            ..Setup::plain(self.nodes, self.partitions)
+        }
+    }
 }
 
 const KB_1: usize = 1_000;

@@ -1,6 +1,7 @@
 //! The processes of a case, and the checks that concern them.
 
 use std::{
+    fs,
     net::SocketAddr,
     path::Path,
     thread,
@@ -8,15 +9,14 @@ use std::{
 };
 
 use seedlog_test_support::{
+    application::wait_until,
     broker::{Process, Site, http},
     node::Node,
     raw::Connection,
     s3::MockS3,
     status::HTTP,
-    tiering::{LATEST, offset_in, shell},
+    tiering::{EARLIEST_LOCAL, LATEST, offset_in, shell},
 };
-
-use crate::cases::{Case, Kind};
 
 /// Leaves 288 descriptors for files, and as many for connections.
 const FEW_FILES: u32 = 640;
@@ -33,6 +33,29 @@ const KEPT_MIB: u64 = 48;
 /// A partition with 48 producers has about 40 KiB of state, whose small allocations also keep the gaps between them resident.
 const KEPT_KIB_PER_PARTITION: u64 = 64;
 
+/// What the nodes of a case need to know about it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Setup {
+    pub(crate) nodes: usize,
+    pub(crate) partitions: i32,
+    pub(crate) compacts: bool,
+    pub(crate) has_few_files: bool,
+    /// Without a number, a node chooses its threads for this machine.
+    pub(crate) io_threads: Option<usize>,
+}
+
+impl Setup {
+    pub(crate) const fn plain(nodes: usize, partitions: i32) -> Self {
+        Self {
+            nodes,
+            partitions,
+            compacts: false,
+            has_few_files: false,
+            io_threads: None,
+        }
+    }
+}
+
 pub(crate) struct Cluster {
     sites: Vec<Site>,
     processes: Vec<Process>,
@@ -43,14 +66,14 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn start(dir: &Path, case: &Case, nodes: usize, store: Option<&MockS3>) -> Self {
-        let min_isr = nodes.min(2);
+    pub(crate) fn start(dir: &Path, setup: Setup, store: Option<&MockS3>) -> Self {
+        let (nodes, min_isr) = (setup.nodes, setup.nodes.min(2));
         let mut settings = format!(
             "{HTTP}default.replication.factor={nodes}\noffsets.topic.replication.factor={nodes}\n\
              transaction.state.log.replication.factor={nodes}\ntransaction.state.log.min.isr={min_isr}\n\
              share.coordinator.state.topic.replication.factor={nodes}\nshare.coordinator.state.topic.min.isr={min_isr}\n"
         );
-        if case.kind == Kind::Compacted {
+        if setup.compacts {
             // By default, a case would end before the first pass.
             settings.push_str("log.cleaner.backoff.ms=1000\n");
         }
@@ -58,21 +81,25 @@ impl Cluster {
         let mut sites = Vec::from_iter(nodes.map(|node| node.site));
         for site in &mut sites {
             store.inspect(|store| store.store().attach(site));
-            site.pretend_cores((2 * case.io_threads).max(1));
-            if case.has_few_files {
+            if let Some(io_threads) = setup.io_threads {
+                site.pretend_cores((2 * io_threads).max(1));
+            }
+            if setup.has_few_files {
                 site.limit_open_files(FEW_FILES);
             }
         }
         let mut processes = Vec::from_iter(sites.iter().map(Site::launch));
         for (process, site) in processes.iter_mut().zip(&sites) {
             assert!(process.ready(Duration::from_mins(1)), "{}", site.read_log());
-            let threads = format!("io_threads={}", case.io_threads);
-            assert!(site.read_log().contains(&threads), "{}", site.read_log());
+            if let Some(io_threads) = setup.io_threads {
+                let threads = format!("io_threads={io_threads}");
+                assert!(site.read_log().contains(&threads), "{}", site.read_log());
+            }
         }
         Self {
             idle_mib: ["VmRSS", "RssAnon"].map(|field| most_mib(&processes, field)),
             cache_mib: store.map_or(0, |_| STORE_CACHE_MIB),
-            state_mib: u64::from(case.partitions.unsigned_abs()) * KEPT_KIB_PER_PARTITION / 1024,
+            state_mib: u64::from(setup.partitions.unsigned_abs()) * KEPT_KIB_PER_PARTITION / 1024,
             sites,
             processes,
         }
@@ -104,6 +131,16 @@ impl Cluster {
         }
     }
 
+    /// Waits until only the object store has the records.
+    pub(crate) fn await_local_deletion(&self, topic: &str, partitions: i32) {
+        for partition in 0..partitions {
+            let offset = |which| offset_in(&self.addresses(), (topic, partition), which);
+            wait_until("the records to leave the disk", || {
+                offset(EARLIEST_LOCAL) == offset(LATEST)
+            });
+        }
+    }
+
     pub(crate) fn assert_running(&mut self) {
         for (process, site) in self.processes.iter_mut().zip(&self.sites) {
             // A process that has closed its sockets may not have exited yet.
@@ -120,12 +157,28 @@ impl Cluster {
         self.sites.iter().map(warnings).collect()
     }
 
-    /// Returns the size of the first node's Fetch responses.
-    pub(crate) fn fetched_bytes(&self) -> f64 {
-        let metrics = http(&self.sites[0], "/metrics");
-        let name = "seedlog_response_bytes_total{api=\"Fetch\"} ";
-        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
-        value.and_then(|it| it.parse().ok()).expect("the metric")
+    /// Adds up the samples of these metrics over all nodes. A counter that has not appeared yet is 0.
+    pub(crate) fn metrics<const N: usize>(&self, names: [&str; N]) -> [f64; N] {
+        let texts = Vec::from_iter(self.sites.iter().map(|site| http(site, "/metrics")));
+        names.map(|name| {
+            let lines = texts.iter().flat_map(|text| text.lines());
+            let values = lines.filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+            values.map(|it| it.parse::<f64>().expect("a number")).sum()
+        })
+    }
+
+    /// Returns what all nodes have read with `read`, `pread` and `sendfile`, cached or not. Sockets are read with `recv`, which
+    /// Linux does not count here.
+    pub(crate) fn read_bytes(&self) -> f64 {
+        let each = self.processes.iter().map(|process| {
+            let text = fs::read_to_string(format!("/proc/{}/io", process.pid()));
+            let text = text.expect("the node runs");
+            let value = text.lines().find_map(|line| line.strip_prefix("rchar: "));
+            value
+                .and_then(|it| it.parse::<f64>().ok())
+                .expect("a count")
+        });
+        each.sum()
     }
 
     /// Checks the peak, and waits for the memory to return.
