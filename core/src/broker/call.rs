@@ -80,8 +80,13 @@ pub enum Call {
     Storage(Completion),
     /// Several storage operations completed, in this order. Handling them together lets them share an fsync.
     StorageMany(Vec<Completion>),
-    /// A file range of an outgoing frame is unreadable or corrupt; the connection was closed.
-    RangeUnreadable(RangeError),
+    /// A file range of an outgoing frame is unreadable or corrupt. [`Self::Closed`] follows.
+    RangeUnreadable {
+        /// The connection, which the driver closes.
+        connection: ConnectionId,
+        /// The range and its fault.
+        error: RangeError,
+    },
     /// A part of an fsync has become durable. Without this, an fsync of many files on a slow disk looks like a stall.
     FsyncProgress {
         /// The lowest [`OpId::seq`](crate::storage::OpId::seq) among the operations that have progressed since the last report.

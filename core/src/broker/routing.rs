@@ -35,7 +35,9 @@ impl Broker {
 
             Call::Storage(completion) => self.route_completion(completion),
             Call::StorageMany(completions) => self.route_completions(completions),
-            Call::RangeUnreadable(error) => self.on_range_unreadable(error),
+            Call::RangeUnreadable { connection, error } => {
+                self.on_range_unreadable(connection, error)
+            }
             Call::FsyncProgress { oldest_seq } => self.disk.on_fsync_progress(oldest_seq),
             Call::Volume {
                 total_bytes,
@@ -144,7 +146,8 @@ impl Broker {
     }
 
     /// The driver's word takes no log offline: the range may have been truncated or deleted meanwhile.
-    fn on_range_unreadable(&mut self, error: RangeError) {
+    fn on_range_unreadable(&mut self, connection: ConnectionId, error: RangeError) {
+        self.frontend.on_response_failed(connection);
         if let Some(fault) = error.fault {
             let file = error.file;
             self.emit(Event::RangeUnreadable { file, fault });

@@ -185,6 +185,11 @@ impl Frontend {
         self.make_runnable(connection);
     }
 
+    /// The client is not to blame, so a share group counts no delivery of the records that it has not got.
+    pub(crate) fn on_response_failed(&mut self, connection: ConnectionId) {
+        self.shares.on_closed(connection, share::ClosedBy::Broker);
+    }
+
     pub(crate) fn on_sent(
         &mut self,
         connection: ConnectionId,

@@ -160,17 +160,9 @@ impl<'a> Encoder<'a> {
             Call::StorageMany(completions) => self
                 .input(now, &[6])
                 .list(completions.iter(), Self::completion),
-            Call::RangeUnreadable(error) => self
-                .input(
-                    now,
-                    &[
-                        10,
-                        error.file.0,
-                        error.log.0.into(),
-                        error.offset.cast_unsigned(),
-                    ],
-                )
-                .list(error.fault.into_iter(), Self::fault),
+            Call::RangeUnreadable { connection, error } => {
+                self.input(now, &[10, connection.0]).range_error(error)
+            }
             Call::Timeout => self.input(now, &[8]),
             Call::Stop => self.input(now, &[9]),
 
@@ -239,6 +231,12 @@ impl<'a> Encoder<'a> {
             Ok(OpResult::Data(bytes)) => out.numbers(&[3]).bytes(bytes),
             Err(fault) => out.numbers(&[4]).fault(*fault),
         }
+    }
+
+    fn range_error(self, error: &RangeError) -> Self {
+        self.numbers(&[error.file.0, error.log.0.into()])
+            .numbers(&[error.start, error.end].map(i64::cast_unsigned))
+            .list(error.fault.into_iter(), Self::fault)
     }
 
     fn fault(self, fault: StorageFault) -> Self {
@@ -407,21 +405,23 @@ impl Decoder {
             },
             5 => Call::Storage(self.completion()?),
             6 => Call::StorageMany(self.list(Self::completion)?),
-            // Recordings of 0.4.0 name no batch.
-            7 => Call::RangeUnreadable(RangeError {
-                file: FileId(self.number()?),
-                log: Owner::NOBODY,
-                offset: 0,
-                fault: Some(self.fault()?),
-            }),
+            // Recordings of 0.4.0 name neither the connection nor the batches.
+            7 => Call::RangeUnreadable {
+                connection: ConnectionId(u64::MAX),
+                error: RangeError {
+                    file: FileId(self.number()?),
+                    log: Owner::NOBODY,
+                    start: 0,
+                    end: 0,
+                    fault: Some(self.fault()?),
+                },
+            },
             8 => Call::Timeout,
             9 => Call::Stop,
-            10 => Call::RangeUnreadable(RangeError {
-                file: FileId(self.number()?),
-                log: Owner(self.number()?),
-                offset: self.number::<u64>()?.cast_signed(),
-                fault: self.list::<_, Vec<_>>(Self::fault)?.pop(),
-            }),
+            10 => Call::RangeUnreadable {
+                connection: self.connection()?,
+                error: self.range_error()?,
+            },
             _ => return None,
         })
     }
@@ -454,6 +454,16 @@ impl Decoder {
             _ => return None,
         };
         Some(DirEntry { name, kind })
+    }
+
+    fn range_error(&mut self) -> Option<RangeError> {
+        Some(RangeError {
+            file: FileId(self.number()?),
+            log: Owner(self.number()?),
+            start: self.number::<u64>()?.cast_signed(),
+            end: self.number::<u64>()?.cast_signed(),
+            fault: self.list::<_, Vec<_>>(Self::fault)?.pop(),
+        })
     }
 
     fn fault(&mut self) -> Option<StorageFault> {

@@ -8,7 +8,8 @@ use crate::{
     planted::PlantedSet,
     protocol,
     storage::{
-        Completion, DirEntry, EntryKind, FaultKind, FileId, OpId, OpResult, Owner, StorageFault,
+        Completion, DirEntry, EntryKind, FaultKind, FileId, OpId, OpResult, Owner, RangeError,
+        StorageFault,
     },
     time::{Instant, Timestamp},
 };
@@ -85,12 +86,17 @@ fn entries() -> Vec<Entry> {
         Call::Sent { connection },
         Call::Storage(completions[0].clone()),
         Call::StorageMany(completions.into()),
-        Call::RangeUnreadable(crate::storage::RangeError {
-            file: FileId(6),
-            log: Owner(7),
-            offset: 1 << 40,
-            fault: Some(fault),
-        }),
+        // As the fixture has it.
+        Call::RangeUnreadable {
+            connection: ConnectionId(u64::MAX),
+            error: RangeError {
+                file: FileId(6),
+                log: Owner::NOBODY,
+                start: 0,
+                end: 0,
+                fault: Some(fault),
+            },
+        },
         Call::Timeout,
         Call::Stop,
     ];
@@ -164,6 +170,16 @@ fn a_call_keeps_its_time_exactly_if_the_broker_reads_it() {
             reason: name(),
         },
         Call::RequestsWaited { seconds: 2 },
+        Call::RangeUnreadable {
+            connection,
+            error: RangeError {
+                file: FileId(6),
+                log: Owner(7),
+                start: 1 << 40,
+                end: 1 << 41,
+                fault: None,
+            },
+        },
         Call::Store {
             id: 4,
             result: Ok(Bytes::new()),

@@ -219,12 +219,12 @@ impl ReplicaManager {
         }
     }
 
-    /// Has a log read the batch that a driver could not send.
+    /// Has a log read the batches that a driver could not send.
     pub(crate) fn recheck(&mut self, env: &mut Env<'_>, error: RangeError) {
         if let Some(slot) = SlotId::of(error.log) {
             self.partitions
                 .with(&mut env.io, slot, |partition, log, effects| {
-                    partition.recheck(log, error.offset, effects);
+                    partition.recheck(log, error.start..error.end, effects);
                 });
         }
     }

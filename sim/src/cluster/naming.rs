@@ -20,7 +20,7 @@ pub(super) fn fold_input(engine: &mut Engine<ClusterEvent>, node: usize, call: &
             let last = completions.last().map_or(0, |done| done.id.seq);
             (11, last)
         }
-        Call::RangeUnreadable(error) => (7, error.file.0),
+        Call::RangeUnreadable { error, .. } => (7, error.file.0),
         Call::Timeout => (8, 0),
         Call::Stop => (9, 0),
         Call::Dialled { connection } => (10, connection.0),

@@ -433,8 +433,8 @@ impl Cluster {
         let bytes = match self.assemble(node, frame) {
             Ok(bytes) => bytes,
             Err(error) => {
+                self.feed(node, Call::RangeUnreadable { connection, error });
                 self.hang_up(node, connection);
-                self.feed(node, Call::RangeUnreadable(error));
                 return;
             }
         };

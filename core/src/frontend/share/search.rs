@@ -285,9 +285,13 @@ impl Search {
 
         let slot = partition.slot;
         visit.is_measuring = self.limits.min_bytes > 1 && !self.has_records;
+        let max_bytes = match visit.is_measuring {
+            true => self.limits.min_bytes.min(self.limits.max_bytes),
+            false => self.limits.max_bytes,
+        };
         let request = ReadRequest {
             offset: visit.read.0,
-            max_bytes: u32::try_from(self.limits.max_bytes).unwrap_or(u32::MAX),
+            max_bytes: u32::try_from(max_bytes).unwrap_or(u32::MAX),
             // Only the first batch of a response may exceed its size.
             min_one_batch: !self.has_records,
             limit: visit.read.1,

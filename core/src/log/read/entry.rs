@@ -16,6 +16,9 @@ use crate::{
     storage::{Completion, OpResult, Part},
 };
 
+/// One read of [`Log::recheck`].
+const RECHECK_BYTES: u32 = 1 << 20;
+
 impl Log {
     /// Reads whole batches from `request.offset` on, below `request.limit`.
     pub fn read(&mut self, cx: &mut LogContext<'_>, request: ReadRequest) -> ReadOutcome {
@@ -72,11 +75,11 @@ impl Log {
         parts.iter().all(|part| self.walker().still_has(part))
     }
 
-    /// Reads a batch that a driver could not send. The log goes offline only if that fails too.
-    pub(crate) fn recheck(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
+    /// Reads the batches that a driver could not send. The log goes offline only if that fails too.
+    pub(crate) fn recheck(&mut self, cx: &mut LogContext<'_>, offsets: Range<Offset>) {
         if self.is_open() && !self.reader().is_verifying() {
-            let offset = offset.max(self.start());
-            self.run_reader(cx, |reader, src| reader.verify(src, offset));
+            let offsets = offsets.start.max(self.start())..offsets.end;
+            self.run_reader(cx, |reader, src| reader.verify(src, offsets, RECHECK_BYTES));
         }
     }
 
@@ -234,7 +237,9 @@ impl Log {
 pub(in crate::log) fn verify_batches(log: &mut Log, cx: &mut LogContext<'_>, offsets: &[Offset]) {
     for offset in offsets {
         if log.state() == LogState::Opening {
-            log.run_reader(cx, |reader, src| reader.verify(src, *offset));
+            log.run_reader(cx, |reader, src| {
+                reader.verify(src, *offset..Offset::MAX, 1)
+            });
         }
     }
 }

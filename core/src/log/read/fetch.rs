@@ -2,6 +2,8 @@
 //!
 //! A corrupt batch takes the log offline.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::{
@@ -50,13 +52,18 @@ pub(super) enum Stage {
 }
 
 impl Reader {
-    /// Verifies the batch that holds `offset`, without a reader.
-    pub(in crate::log) fn verify(&mut self, src: &mut Source<'_>, offset: Offset) -> Next {
+    /// Verifies batches without a reader. Recovery needs only one read, and an open log goes on to the end of the offsets.
+    pub(in crate::log) fn verify(
+        &mut self,
+        src: &mut Source<'_>,
+        offsets: Range<Offset>,
+        max_bytes: u32,
+    ) -> Next {
         let request = ReadRequest {
-            offset,
-            max_bytes: 1,
+            offset: offsets.start,
+            max_bytes,
             min_one_batch: true,
-            limit: Offset::MAX,
+            limit: offsets.end,
             form: ReadForm::Bytes,
             id: VERIFICATION,
         };
@@ -211,18 +218,19 @@ impl Reader {
                 selected.add(&request, facts, at, batch)
             });
         let needed = if let WalkEnd::More(bytes_min) = end {
+            Capacity::FetchReadBytes.mark_if_full(src.planted, bytes.len());
             bytes_min
         } else {
             0
         };
         self.largest_batch = self.largest_batch.max(Some(needed));
-        if matches!(end, WalkEnd::More(_)) {
-            Capacity::FetchReadBytes.mark_if_full(src.planted, bytes.len());
-        }
         match end {
             _ if selected.size > 0 || selected.is_done => {
                 if selected.size > 0 && !matches!(end, WalkEnd::Short) {
                     self.add_resume_point(&fetch, selected.next, cursor.at, src.planted);
+                }
+                if request.id == VERIFICATION && src.env.is_open && selected.size > 0 {
+                    return self.verify(src, selected.next..request.limit, request.max_bytes);
                 }
                 respond(src, &request, Ok(selected.slice(bytes)))
             }

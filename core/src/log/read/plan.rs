@@ -57,6 +57,8 @@ pub(super) struct Plan {
     empty_bytes: u32,
     /// The hidden batches after `span`: the last, and the size of all.
     trailing: Option<(Span, u32)>,
+    /// Some batch does not start where the one before it ends.
+    has_gaps: bool,
     /// The walk has left out the batches up to an index entry, or may not do so.
     has_jumped: bool,
     headers: Vec<[u8; HEADER_BYTES]>,
@@ -80,6 +82,7 @@ impl Plan {
             span: None,
             empty_bytes: 0,
             trailing: None,
+            has_gaps: false,
             has_jumped: may_have_gaps || options.hides_empty_batches || options.listing.is_some(),
             headers: Vec::new(),
             read_bytes: 0,
@@ -157,6 +160,8 @@ impl Plan {
             position,
             size: facts.size,
         };
+        let previous = self.trailing.map(|it| it.0).or(self.span);
+        self.has_gaps |= previous.is_some_and(|it| it.next < batch.base);
         if is_hidden {
             self.trailing = Some((batch, self.trailing.map_or(0, |it| it.1) + HEADER_LEN));
         } else {
@@ -232,6 +237,7 @@ impl Plan {
         let located = Located {
             span,
             empty_bytes: self.empty_bytes,
+            has_gaps: self.has_gaps,
             is_zero_copy: span.next <= self.options.settled && !was_read,
         };
         Some((located, last_hidden.unwrap_or(span).next, self.headers))

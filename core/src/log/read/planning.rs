@@ -49,6 +49,7 @@ impl Reader {
         let located = Located {
             span,
             empty_bytes: 0,
+            has_gaps: self.tail_index.may_have_gaps(offset),
             is_zero_copy: span.next <= options.settled,
         };
         walker.slice(log, located)
@@ -88,10 +89,12 @@ impl Reader {
             src.segments.end_of(at, src.durability.end()),
         );
 
+        // A sealed segment may not be open, and only a completed read shows that it is.
+        let is_active = at + 1 == src.segments.len() && segment.log.id.is_some();
         let is_written = segment.written == segment.size && end <= src.durability.written_end();
         let takes_rest =
             cursor.at < segment.size && segment.size <= position_max && end <= fetch.request.limit;
-        if is_written && takes_rest {
+        if is_active && is_written && takes_rest {
             plan.extend_to(segment.size, end);
             return self.finish_plan(src, fetch, *plan);
         }
@@ -215,8 +218,6 @@ impl Reader {
         let span = located.span;
         self.add_resume_point(&fetch, span.next, span.position + span.size, src.planted);
 
-        let segment = src.segments.find_mut(fetch.segment);
-        (segment.expect("the fetch checked its segment")).open(&mut src.env, FileKind::Log);
         let slice = src.walker().slice(src.env.owner, located);
         let slice = FetchSlice {
             next_offset,

@@ -15,6 +15,7 @@ pub(super) struct Located {
     pub(super) span: Span,
     /// See [`ExpectedBatches`].
     pub(super) empty_bytes: u32,
+    pub(super) has_gaps: bool,
     pub(super) is_zero_copy: bool,
 }
 
@@ -34,7 +35,7 @@ impl Walker<'_> {
             offsets: span.base..span.next,
             epoch: self.epochs.epoch_for(span.base),
             later_epochs: epochs[started(span.base)..started(span.next - 1)].to_vec(),
-            allows_gaps: self.may_have_gaps,
+            allows_gaps: located.has_gaps,
             empty_bytes: located.empty_bytes,
             is_zero_copy: located.is_zero_copy && located.empty_bytes == 0,
         };

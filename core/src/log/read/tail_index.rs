@@ -20,10 +20,19 @@ pub(super) struct TailIndex {
     batches: VecDeque<Span>,
     /// No batch from this offset on is empty.
     empty_batches_end: Offset,
+    /// No offset from this one on is missing.
+    gaps_end: Offset,
 }
 
 impl TailIndex {
     pub(super) fn push(&mut self, batch: Span, planted: PlantedSet) {
+        if self
+            .batches
+            .back()
+            .is_some_and(|last| last.next < batch.base)
+        {
+            self.gaps_end = self.gaps_end.max(batch.base);
+        }
         if Capacity::TailIndexBatches.is_full(planted, self.batches.len()) {
             self.batches.pop_front();
         }
@@ -31,6 +40,10 @@ impl TailIndex {
             self.empty_batches_end = self.empty_batches_end.max(batch.next);
         }
         self.batches.push_back(batch);
+    }
+
+    pub(super) const fn may_have_gaps(&self, from: Offset) -> bool {
+        from < self.gaps_end
     }
 
     pub(super) const fn may_have_empty_batches(&self, from: Offset) -> bool {

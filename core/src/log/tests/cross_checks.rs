@@ -229,17 +229,17 @@ fn only_replica_rebuilds_an_epoch_checkpoint_that_contradicts_its_batches() {
 }
 
 #[test]
-fn batch_of_the_active_segment_is_verified_after_two_seconds() {
+fn batch_that_was_just_written_is_verified() {
     let mut host = open(Disk::new(), fresh(), Integrity::default());
     host.append(&batch(0)).unwrap();
     host.flush_all();
     host.read_all().unwrap();
-    let before = host.reads;
-    host.read_all().unwrap();
-    assert_eq!(host.reads, before);
-    host.now.instant = host.now.instant.plus_millis(2_000);
-    host.read_all().unwrap();
-    assert!(host.reads > before);
+
+    let name = "00000000000000000000.log";
+    let mut bytes = host.files()[name].clone();
+    *bytes.last_mut().unwrap() ^= 1;
+    host.disk.overwrite(&dir().join(name), Some(bytes));
+    assert!(host.read_all().is_err() && !host.log.is_open());
 }
 
 /// Cluster seeds 0x77133 and 0x62855. Checkpoints are also written during the truncation.

@@ -244,7 +244,7 @@ impl Host {
         let Err(error) = self.disk.send(&slice.parts) else {
             return Ok(slice);
         };
-        self.with(|log, cx| log.recheck(cx, error.offset));
+        self.with(|log, cx| log.recheck(cx, error.start..error.end));
         assert!(self.run());
         assert!(!self.log.is_open(), "the log confirms {error:?}");
         Err(ReadError::Offline)

@@ -9,6 +9,7 @@ use crate::{
     batch::{BatchBuilder, Compression, NewRecord},
     config::LogConfig,
     log::{Listing, RangeOptions, ReadForm, ReadRequest},
+    storage::{FaultKind, FileOp},
 };
 
 fn batch(records: usize, value_bytes: usize) -> Bytes {
@@ -132,6 +133,18 @@ fn batch_that_does_not_fit_costs_only_its_header() {
     };
     assert_eq!(host.read(request).unwrap().size, 0);
     assert_eq!(host.read_bytes - before, 61);
+}
+
+#[test]
+fn recheck_finds_a_fault_anywhere_in_a_range_and_leaves_an_intact_log_in_service() {
+    let mut host = reopened(config(1 << 30, 4_096), &vec![batch(1, 300_000); 10]);
+    host.with(|log, cx| log.recheck(cx, 0..10));
+    assert!(host.run() && host.log.is_open());
+
+    let is_late_read = |op: &FileOp| matches!(op, FileOp::Read { at, len, .. } if at + u64::from(*len) > 2_900_000);
+    host.fail = Some((is_late_read, FaultKind::Io));
+    host.with(|log, cx| log.recheck(cx, 0..10));
+    assert!(host.run() && !host.log.is_open());
 }
 
 #[test]

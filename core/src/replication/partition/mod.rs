@@ -30,7 +30,7 @@ pub(crate) use staleness::Freshness;
 pub(crate) use tiers::Tiers;
 pub(crate) use truncation_guard::Elections;
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use self::{checkpoints::Checkpoints, flush_state::FlushState, truncation_guard::TruncationGuard};
 use super::{
@@ -179,10 +179,10 @@ impl Partition {
     pub(crate) fn recheck(
         &mut self,
         log: &mut LogContext<'_>,
-        offset: Offset,
+        offsets: Range<Offset>,
         effects: &mut Effects,
     ) {
-        self.log.recheck(log, offset);
+        self.log.recheck(log, offsets);
         self.settle(log, effects);
     }
 

@@ -33,8 +33,9 @@ pub struct RangeError {
     /// The file of the range.
     pub file: FileId,
     pub(crate) log: Owner,
-    /// The first offset that is not verified.
-    pub(crate) offset: Offset,
+    /// The offsets of the whole range: a failed read, or a wrong base offset, does not tell which batch is at fault.
+    pub(crate) start: Offset,
+    pub(crate) end: Offset,
     /// The I/O error; `None` if the bytes are not the expected batches.
     pub fault: Option<StorageFault>,
 }
@@ -48,8 +49,9 @@ pub struct RangeReader {
     end: u64,
     /// The bytes still to be sent.
     left: usize,
-    /// Its offsets start at `verified`.
     expected: Option<ExpectedBatches>,
+    /// The offset at `verified`.
+    next: Offset,
     /// The batch at `verified`, if a read has ended inside it.
     partial: Option<PartialBatch>,
     /// The positions of the verified empty batches that are still to be left out.
@@ -81,6 +83,7 @@ impl RangeReader {
             },
             end,
             left: range.sent_len(),
+            next: range.batches.as_ref().map_or(0, |it| it.offsets.start),
             expected: range.batches,
             partial: None,
             empty_batches: VecDeque::new(),
@@ -121,14 +124,15 @@ impl RangeReader {
         );
     }
 
-    /// Describes a failure at the first batch that is not verified.
+    /// Describes a failure of this range.
     #[must_use]
     pub fn error(&self, fault: Option<StorageFault>) -> RangeError {
         let expected = self.expected.as_ref();
         RangeError {
             file: self.file,
             log: expected.map_or(Owner::NOBODY, |it| it.log),
-            offset: expected.map_or(0, |it| it.offsets.start),
+            start: expected.map_or(0, |it| it.offsets.start),
+            end: expected.map_or(0, |it| it.offsets.end),
             fault,
         }
     }
@@ -235,11 +239,11 @@ impl RangeReader {
                 return None;
             }
 
-            let expected = self.expected.as_mut()?;
+            let expected = self.expected.as_ref()?;
             if batch.size == HEADER_SIZE && expected.empty_bytes > 0 {
                 self.empty_batches.push_back(self.verified);
             }
-            expected.offsets.start = batch.next;
+            self.next = batch.next;
             self.verified += batch.size as u64;
             if self.verified == self.end && batch.next != expected.offsets.end {
                 return None;
@@ -254,8 +258,7 @@ impl RangeReader {
         let (header, expected) = (BatchHeader::read(bytes).ok()?, self.expected.as_ref()?);
         let (base, next) = (header.base_offset(), header.next_offset()?);
 
-        let follows = base == expected.offsets.start
-            || (expected.allows_gaps && base > expected.offsets.start);
+        let follows = base == self.next || (expected.allows_gaps && base > self.next);
         let is_inside =
             next <= expected.offsets.end && header.total_size() as u64 <= self.end - self.verified;
         let started = (expected.later_epochs).partition_point(|(_, start)| *start <= base);

@@ -399,7 +399,7 @@ fn describe(call: &Call) -> String {
         return format!("a frame on {}", requests::connection(connection));
     }
     let name = match call {
-        Call::Storage(_) | Call::StorageMany(_) | Call::RangeUnreadable(_) => {
+        Call::Storage(_) | Call::StorageMany(_) | Call::RangeUnreadable { .. } => {
             "a storage completion"
         }
         Call::Timeout => "a timeout",

@@ -101,6 +101,10 @@ impl OpenRange {
         let count = self.step(&file, |reader, read| reader.copy(&mut bytes, read))?;
         let read_bytes = bytes.len();
         bytes.truncate(count);
+        if count < read_bytes / 2 {
+            // The caller counts what it holds by the length.
+            bytes.shrink_to_fit();
+        }
         Ok((bytes.into(), read_bytes))
     }
 

@@ -33,10 +33,12 @@ impl Shard {
         let fault =
             (error.fault).map_or_else(|| "a batch is corrupt".to_owned(), |it| it.to_string());
         tracing::warn!(%fault, connection = id.0, "closed connection: cannot read the records of a Fetch response");
+        let connection = id;
+        self.machine
+            .call(self.now, Call::RangeUnreadable { connection, error });
         if self.remove(id) {
-            self.machine.call(self.now, Call::Closed { connection: id });
+            self.machine.call(self.now, Call::Closed { connection });
         }
-        self.machine.call(self.now, Call::RangeUnreadable(error));
     }
 
     /// Closes a connection whose peer has disconnected or misbehaved.

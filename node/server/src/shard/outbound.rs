@@ -5,6 +5,7 @@ use std::{
     io::{self, IoSlice},
     mem,
     sync::Arc,
+    time::{Duration, Instant},
 };
 
 use bytes::{Buf, Bytes};
@@ -32,6 +33,8 @@ pub(super) struct Outbound {
     spill_area: Option<Arc<SpillArea>>,
     /// What the downloads take of the spill area.
     spilled: Vec<Counted>,
+    /// Since when downloads that found no room on the disk have waited in memory.
+    kept_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -106,6 +109,7 @@ impl Outbound {
         self.bytes = self.bytes.saturating_add(later.bytes);
         self.spill_area = self.spill_area.take().or(later.spill_area);
         self.spilled.append(&mut later.spilled);
+        self.kept_since = self.kept_since.or(later.kept_since);
     }
 
     pub(super) const fn is_warming(&self) -> bool {
@@ -130,11 +134,11 @@ impl Outbound {
         let flushed = self.send_share(stream, tls).err().unwrap_or(Flushed::All);
         match flushed {
             Flushed::All => {
-                self.spill_area = None;
+                (self.spill_area, self.kept_since) = (None, None);
                 self.spilled.clear();
             }
             Flushed::Blocked | Flushed::Cold { .. } => {
-                if let Some(Err(error)) = self.spill_area.take().map(|area| self.spill(&area)) {
+                if let Err(error) = self.on_waiting() {
                     tracing::warn!(%error, "closed connection: its records from the object store fit neither on the disk nor in memory (seedlog.memory.budget.bytes)");
                     return Flushed::Gone(error);
                 }
@@ -304,6 +308,19 @@ impl Outbound {
         }
     }
 
+    /// The memory for downloads that cannot be spilled is soon full, and a paused reader must not keep it from the others.
+    fn on_waiting(&mut self) -> io::Result<()> {
+        if self
+            .kept_since
+            .is_some_and(|since| since.elapsed() > KEPT_MAX)
+        {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        self.spill_area
+            .take()
+            .map_or(Ok(()), |area| self.spill(&area))
+    }
+
     /// Replaces the downloaded pieces, each of which pins a whole block of the cache.
     fn spill(&mut self, area: &SpillArea) -> io::Result<()> {
         let downloads = Vec::from_iter(self.pieces.iter().filter_map(|piece| match piece {
@@ -319,7 +336,10 @@ impl Outbound {
                 ranges = written.into_iter();
                 self.spilled.extend(counted);
             }
-            Some(Err(error)) => self.spilled.push(area.keep(bytes).ok_or(error)?),
+            Some(Err(error)) => {
+                self.spilled.push(area.keep(bytes).ok_or(error)?);
+                self.kept_since.get_or_insert_with(Instant::now);
+            }
         }
 
         for piece in &mut self.pieces {
@@ -382,6 +402,9 @@ const COPY_BYTES: usize = RECORDS_BYTES_MAX;
 
 /// A smaller range is copied: one call then sends it together with its neighbours.
 const SMALL_RANGE_BYTES: usize = 32 * 1024;
+
+/// The default `request.timeout.ms`, after which Kafka's clients give a response up.
+const KEPT_MAX: Duration = Duration::from_secs(30);
 
 /// How many pieces one call sends.
 const SLICES_MAX: usize = 64;

@@ -82,7 +82,7 @@ impl Cluster {
         for site in &mut sites {
             store.inspect(|store| store.store().attach(site));
             if let Some(io_threads) = setup.io_threads {
-                site.pretend_cores((2 * io_threads).max(1));
+                site.pretend_cores(io_threads.max(1));
             }
             if setup.has_few_files {
                 site.limit_open_files(FEW_FILES);

@@ -6,6 +6,7 @@ use crate::{
     event::Event,
     ids::ConnectionId,
     protocol::decode_response,
+    storage::{FileId, Owner, RangeError},
 };
 
 /// A member with a connection of its own, which fetches from partitions 0 and 1.
@@ -160,7 +161,27 @@ fn connection_that_the_broker_closes_uses_up_no_delivery() {
 }
 
 #[test]
-fn fetches_wait_for_slow_members_and_only_stalled_ones_are_named() {
+fn response_that_the_driver_cannot_read_uses_up_no_delivery() {
+    let (ref mut host, topic) = two_partitions(&[]);
+    produce_to(host, 0, &["job"]);
+    for number in 1..3 {
+        let mut worker = Worker::connect(host, topic, number);
+        assert_eq!(worker.fetch(host, 1, &[]), [(0, 0, 1)]);
+        let (connection, log) = (worker.connection, Owner::NOBODY);
+        let error = RangeError {
+            file: FileId(0),
+            log,
+            start: 0,
+            end: 1,
+            fault: None,
+        };
+        host.handle(Call::RangeUnreadable { connection, error });
+        worker.crash(host);
+    }
+}
+
+#[test]
+fn members_that_do_not_read_hold_no_memory_and_delay_no_other() {
     let (ref mut host, topic) = two_partitions(&[("seedlog.memory.budget.bytes", "16777216")]);
     for _ in 0..8 {
         produce_to(host, 0, &[&"x".repeat(1_000_000)]);
@@ -168,24 +189,8 @@ fn fetches_wait_for_slow_members_and_only_stalled_ones_are_named() {
     host.is_congested = true;
     let mut workers = [1, 2, 3, 4, 5, 6, 7, 8].map(|it| Worker::connect(host, topic, it));
     let counts = workers.each_mut().map(|it| it.fetch(host, 1, &[]).len());
-    assert_eq!(counts, [1, 1, 1, 1, 0, 0, 0, 0]);
+    assert_eq!((counts, host.broker.client_bytes()), ([1; 8], 0));
 
-    host.handle(Call::Sent {
-        connection: workers[0].connection,
-    });
-    assert_eq!(workers[0].fetch(host, 1, &[(0, 0, 1)]), [(0, 4, 1)]);
-    produce_to(host, 1, &["small"]);
-    assert_eq!(workers[7].fetch(host, 1, &[]), [(1, 0, 1)]);
-
-    // Its locks expire meanwhile, which is no reason to close a connection that still moves.
-    let began = host.now.instant;
-    host.wait(40_000);
-    let mut late = Worker::connect(host, topic, 9);
-    assert_eq!(late.fetch(host, 1, &[]), [(1, 0, 1)]);
-    assert_eq!(late.fetch(host, 1, &[]), []);
-    let (now, stopped) = (host.now.instant, workers[1].connection);
-    let last_progress = |connection| Some(if connection == stopped { began } else { now });
-    assert_eq!(host.broker.stalled_readers(now, &last_progress), [stopped]);
     let mut events = host.events.iter();
     assert!(!events.any(|it| matches!(it, Event::ConnectionEvicted { .. })));
 }

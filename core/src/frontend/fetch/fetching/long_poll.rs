@@ -137,7 +137,10 @@ impl Fetching {
             limit,
             ..whole
         };
-        let Some((size, end)) = log.measure(&request) else {
+        // A partition that has filled its part may be any number of batches behind.
+        let is_full = entry.padding > 0 || (entry.bytes > 0 && partition_room == 0);
+        let unchanged = is_full.then_some((0, entry.counted_end));
+        let Some((size, end)) = unchanged.or_else(|| log.measure(&request)) else {
             return true;
         };
         (entry.bytes, entry.counted_end) = (entry.bytes + size, end);
