@@ -78,7 +78,7 @@ pub use partitions::{Context, Partitions};
 pub(crate) use progress::FollowerFetch;
 pub use progress::FollowerProgress;
 pub use read_replica::{ReadableReplica, preferred_read_replica};
-pub(crate) use remote_reader::{MISSING_BLOCKS_MAX, RemoteRead};
+pub(crate) use remote_reader::RemoteRead;
 pub use settings::TopicSettings;
 pub use slot::SlotId;
 pub(crate) use slot::TopicSlots;

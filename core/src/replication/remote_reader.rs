@@ -1,6 +1,6 @@
 //! Reads and lookups in the remote tier.
 //!
-//! A reader holds a block and its index until it has read the block to its end.
+//! A reader that is not prompt waits for one block at a time, because it would not be back before further ones are evicted.
 
 use std::{ops::Range, sync::Arc};
 
@@ -16,7 +16,10 @@ use crate::{
     planted::{Planted, PlantedSet},
     remote::{
         Store, StoreResult,
-        cache::{Cache, CacheKey, Miss, RETRY_MS, Urgency},
+        cache::{
+            Ask, Cache, CacheKey, Claim, FetchId, Miss, Pace, Pinned, RETRY_MS, Reader, Readers,
+            Urgency,
+        },
         format::{Block, BlockEntry, INDEX_RANGE, Index},
         keys::ObjectName,
     },
@@ -25,33 +28,62 @@ use crate::{
 
 /// A reader knows that a block is lost only while it knows that there is no repair copy.
 const LOST_INDEX_MS: u64 = 2_000;
-/// Each block that is read to its end starts this many downloads ahead. The window so doubles with each round trip, and a reader
-/// that leaves or is very slow wastes no more than this multiple of what it has read.
-const READ_AHEAD_STARTS: usize = 2;
-/// How many missing blocks one round of a fetch may wait for. A slow consumer of many partitions would not get to more before they
-/// are evicted.
-pub(crate) const MISSING_BLOCKS_MAX: usize = 4;
+/// How many missing blocks one round of a fetch may download.
+const MISSING_BLOCKS_MAX: usize = 4;
 
-/// How a read uses the cache of downloads.
-#[derive(Clone, Copy, Debug)]
+/// What the cache of downloads must know about the round of a fetch that reads. The default is a read of the broker itself.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RemoteRead {
-    urgency: Urgency,
-    /// The caller drops a larger result and comes back for it, so its block stays.
-    usable_bytes: usize,
+    pub(crate) fetch: Option<FetchId>,
+    /// How many remote reads of this round have returned nothing.
+    pub(crate) missing_blocks: usize,
+    /// The round has records, so it will not wait for a download.
+    pub(crate) has_records: bool,
+    /// The response has no room for this partition.
+    pub(crate) is_full: bool,
 }
 
 impl RemoteRead {
-    pub(crate) const fn new(may_download: bool, usable_bytes: usize) -> Self {
-        let urgency = if may_download {
-            Urgency::Reader
-        } else {
-            Urgency::CachedOnly
-        };
-        Self {
-            urgency,
-            usable_bytes,
-        }
+    /// Returns whether the read may start a download at all.
+    const fn may_download(self) -> bool {
+        !self.is_full && self.missing_blocks < MISSING_BLOCKS_MAX
     }
+
+    /// Returns whether a miss queues its download. Otherwise it is only read ahead.
+    fn may_queue(self, now: Instant, reader: &Reader) -> bool {
+        // A partition whose downloads keep failing must not hold back the others for ever.
+        if reader.pace().is_prompt() || reader.is_stuck(now) {
+            return true;
+        }
+        // Local records do not count, or a busy local partition would starve a remote one.
+        self.missing_blocks == 0 && !(self.has_records && reader.is_served)
+    }
+}
+
+/// How far a read-ahead goes.
+#[derive(Clone, Copy, Debug)]
+struct Reach {
+    /// How many blocks it looks at, if that is less than [`Capacity::RemoteReadAhead`].
+    blocks: usize,
+    /// How many downloads of blocks it starts, and how many of indexes.
+    starts: usize,
+}
+
+impl Reach {
+    /// The block that a round has missed, and may not queue.
+    const MISSED: Self = Self {
+        blocks: 1,
+        starts: 1,
+    };
+    /// The window doubles with each round trip, and a reader that leaves wastes no more than twice what it has read.
+    const AFTER_BLOCK: Self = Self {
+        starts: 2,
+        ..Self::ALL
+    };
+    const ALL: Self = Self {
+        blocks: usize::MAX,
+        starts: usize::MAX,
+    };
 }
 
 #[derive(Debug)]
@@ -61,6 +93,7 @@ pub(super) struct RemoteReader {
     throttle: ByteRateLimiter,
     indexes: Cache<Arc<Index>>,
     blocks: Cache<Block>,
+    readers: Readers,
     planted: PlantedSet,
 }
 
@@ -78,6 +111,7 @@ impl RemoteReader {
                 planted,
             ),
             blocks: Cache::new(Capacity::RemoteBlockCache, block_bytes, RETRY_MS, planted),
+            readers: Readers::default(),
             planted,
         }
     }
@@ -88,10 +122,49 @@ impl RemoteReader {
         now: Instant,
         partition: &Partition,
         request: &ReadRequest,
-        RemoteRead {
-            urgency,
-            usable_bytes,
-        }: RemoteRead,
+        read: RemoteRead,
+    ) -> Result<(FetchSlice, Vec<AbortedTxn>), Miss> {
+        let reader = read.fetch.map(|it| self.readers.on_read(now, it));
+        let reader = reader.unwrap_or_else(|| Reader::new(now, 0));
+        let may_download = read.may_download();
+        let may_queue = may_download && read.may_queue(now, &reader);
+        let urgency = if may_queue {
+            Urgency::Reader
+        } else {
+            Urgency::CachedOnly
+        };
+
+        let ask = Ask::of_fetch(now, urgency, reader.pace(), read.fetch, reader.deadline);
+        let result = self.read_block(now, partition, request, ask);
+        match (&result, read.fetch) {
+            (Ok((slice, _)), Some(fetch)) if slice.size > 0 => self.readers.on_served(now, fetch),
+            (Err(Miss::Later), _) if may_download && !may_queue => {
+                self.read_ahead(now, partition, request.offset, Reach::MISSED, ask.pace);
+            }
+            _ => {}
+        }
+        result
+    }
+
+    /// Returns whether a miss has joined a queue since the last call.
+    pub(super) fn take_new_miss(&mut self) -> bool {
+        self.indexes.take_new_miss() | self.blocks.take_new_miss()
+    }
+
+    /// Notes that a fetch stays in the broker until a deadline, unless it gets records.
+    pub(super) fn on_waiting(&mut self, fetch: FetchId, deadline: Instant) {
+        if self.readers.on_waiting(fetch, deadline) {
+            self.indexes.on_waiting(fetch, deadline);
+            self.blocks.on_waiting(fetch, deadline);
+        }
+    }
+
+    fn read_block(
+        &mut self,
+        now: Instant,
+        partition: &Partition,
+        request: &ReadRequest,
+        ask: Ask,
     ) -> Result<(FetchSlice, Vec<AbortedTxn>), Miss> {
         let tiers = Tiers::of(partition);
         let segment = tiers
@@ -107,7 +180,7 @@ impl RemoteReader {
             );
             Ok((tiering::select(&fillers, request), Vec::new()))
         };
-        let index = match self.index(now, tiers, &segment, urgency) {
+        let index = match self.index(now, tiers, &segment, ask) {
             Ok(index) => index,
             Err(miss) => {
                 let skipped = skip(miss, segment.end)?;
@@ -116,43 +189,62 @@ impl RemoteReader {
             }
         };
         let entry = &index.blocks_from(request.offset)[0];
-        let block = match self.block(now, &index, entry, urgency) {
+        let block = match self.block(now, &index, entry, ask) {
             Ok(block) => block,
             Err(miss) => return skip(miss, entry.end),
         };
 
         if self.planted.has(Planted::READ_AHEAD_EVICTS_READ_BLOCK) {
-            self.read_ahead(now, partition, entry.end, usize::MAX);
+            self.read_ahead(now, partition, entry.end, Reach::ALL, ask.pace);
             let cached = self.blocks.get(now, &block_key(&index, entry));
             assert!(cached.is_some(), "the entry was just read");
         }
         let slice = tiering::select(block.batches(), request);
-        if slice.next_offset >= entry.end.min(request.limit) && slice.size <= usable_bytes {
-            self.release(now, &index, entry);
-            self.read_ahead(now, partition, entry.end, READ_AHEAD_STARTS);
+        let key = block_key(&index, entry);
+        if slice.next_offset >= entry.end.min(request.limit) {
+            self.blocks.on_read(now, &key, Claim::Nobody);
+            if entry.end >= segment.end {
+                self.release_index(now, index.name());
+            }
+            self.read_ahead(now, partition, entry.end, Reach::AFTER_BLOCK, ask.pace);
+        } else if slice.size > 0 {
+            self.blocks.on_read(now, &key, Claim::unfinished(ask.pace));
         } else {
-            self.hold(now, &index, entry);
+            self.blocks.expect_reader(now, &key, ask.pace);
         }
         let aborted = block.aborted(request.offset..slice.next_offset);
         Ok((slice, aborted))
     }
 
-    /// Starts up to `starts` downloads of the blocks from an offset on, and as many of their indexes.
-    fn read_ahead(&mut self, now: Instant, partition: &Partition, from: Offset, starts: usize) {
+    /// Starts downloads of the blocks from an offset on, and of their indexes.
+    fn read_ahead(
+        &mut self,
+        now: Instant,
+        partition: &Partition,
+        from: Offset,
+        reach: Reach,
+        pace: Pace,
+    ) {
+        if !pace.is_prompt() && self.blocks.is_busy(now) {
+            return;
+        }
+
         let tiers = Tiers::of(partition);
-        let mut window = Capacity::RemoteReadAhead.size(self.planted);
-        let (mut index_starts, mut block_starts) = (starts, starts);
+        let mut window = Capacity::RemoteReadAhead
+            .size(self.planted)
+            .min(reach.blocks);
+        let (mut index_starts, mut block_starts) = (reach.starts, reach.starts);
         let segments = tiers.manifest().segments_from(from);
         for segment in segments.take_while(|it| it.base.max(from) < partition.log().start()) {
             if window == 0 {
-                return Capacity::RemoteReadAhead.mark_full(self.planted);
+                return Capacity::RemoteReadAhead.mark_if_full(self.planted, reach.blocks);
             }
             let key = index_key(ObjectName::index(&tiers.header(), &segment));
-            if !self.indexes.expect_reader(now, &key)
-                && index_starts > 0
-                && (self.indexes).read_ahead(now, &mut self.store, key, INDEX_RANGE)
-            {
-                index_starts -= 1;
+            if !self.indexes.expect_reader(now, &key, pace) && index_starts > 0 {
+                let (index, pinned) = ((key, INDEX_RANGE), self.blocks.awaited_segments(now));
+                let has_started =
+                    (self.indexes).read_ahead(now, &mut self.store, index, pace, &pinned);
+                index_starts = if has_started { index_starts - 1 } else { 0 };
             }
             let Some(Ok(index)) = self.indexes.get(now, &key) else {
                 window -= 1;
@@ -162,16 +254,31 @@ impl RemoteReader {
             for entry in index.blocks_from(from).iter().take(window) {
                 window -= 1;
                 let key = block_key(&index, entry);
-                if !self.blocks.expect_reader(now, &key)
-                    && block_starts > 0
-                    && self.has_credit(now)
-                    && (self.blocks).read_ahead(now, &mut self.store, key, block_range(entry))
-                {
-                    self.charge(now, entry.len.into());
-                    block_starts -= 1;
+                if !self.blocks.expect_reader(now, &key, pace) && block_starts > 0 {
+                    let has_started = self.start_block_ahead(now, key, entry, pace);
+                    block_starts = if has_started { block_starts - 1 } else { 0 };
                 }
             }
         }
+    }
+
+    fn start_block_ahead(
+        &mut self,
+        now: Instant,
+        key: CacheKey,
+        entry: &BlockEntry,
+        pace: Pace,
+    ) -> bool {
+        // It would take the credit for which a miss waits.
+        let is_rate_contended = self.rate.is_some() && self.blocks.has_queued(now);
+        let block = (key, block_range(entry));
+        let has_started = !is_rate_contended
+            && self.has_credit(now)
+            && (self.blocks).read_ahead(now, &mut self.store, block, pace, &Pinned::new());
+        if has_started {
+            self.charge(now, entry.len.into());
+        }
+        has_started
     }
 
     /// Finds the first record at or after `time` among the offsets that are `left`, which it shortens as it goes.
@@ -185,12 +292,13 @@ impl RemoteReader {
         urgency: Urgency,
     ) -> Result<Option<FoundOffset>, Miss> {
         let (from, until) = (&mut left.start, left.end);
+        let ask = Ask::polling(now, urgency);
         let segments = tiers
             .manifest()
             .matching(*from, |it| it.max_timestamp >= time)
             .take_while(|it| it.base < until);
         for segment in segments {
-            let index = match self.index(now, tiers, &segment, urgency) {
+            let index = match self.index(now, tiers, &segment, ask) {
                 Ok(index) => index,
                 Err(miss) => {
                     *from = skipped_end(tiers, segment.end - 1, miss)?.min(segment.end);
@@ -203,14 +311,14 @@ impl RemoteReader {
                 .iter()
                 .filter(|it| it.max_timestamp >= time)
             {
-                let block = match self.block(now, &index, entry, urgency) {
+                let block = match self.block(now, &index, entry, ask) {
                     Ok(block) => block,
                     Err(miss) => {
                         *from = skipped_end(tiers, entry.end - 1, miss)?.min(entry.end);
                         continue;
                     }
                 };
-                self.release(now, &index, entry);
+                (self.blocks).on_read(now, &block_key(&index, entry), Claim::Nobody);
                 if let Some(found) =
                     tiering::search(block.batches(), time, *from).map_err(|_| Miss::Unreadable)?
                 {
@@ -218,7 +326,7 @@ impl RemoteReader {
                 }
                 *from = entry.end;
             }
-            self.indexes.release(now, &index_key(index.name()));
+            self.release_index(now, index.name());
             *from = segment.end;
         }
         Ok(None)
@@ -232,8 +340,8 @@ impl RemoteReader {
         segment: &RemoteSegmentV1,
     ) -> Result<Bytes, Miss> {
         // A new leader accepts no write without it.
-        let index = self.index(now, tiers, segment, Urgency::First)?;
-        self.indexes.release(now, &index_key(index.name()));
+        let index = self.index(now, tiers, segment, Ask::polling(now, Urgency::First))?;
+        self.release_index(now, index.name());
         Ok(index.producers.clone())
     }
 
@@ -242,7 +350,7 @@ impl RemoteReader {
         now: Instant,
         tiers: Tiers<'_>,
         segment: &RemoteSegmentV1,
-        urgency: Urgency,
+        ask: Ask,
     ) -> Result<Arc<Index>, Miss> {
         self.store.keys().ok_or(Miss::Unreadable)?;
         let [original, copy] = [*segment, segment.repair_copy()]
@@ -250,16 +358,19 @@ impl RemoteReader {
         let has_copy = matches!(self.indexes.get(now, &copy), Some(Ok(_)));
         let fallback = (has_copy || self.indexes.was_unreadable(&original)).then(|| {
             self.indexes
-                .load(now, copy, INDEX_RANGE, urgency.of_follow_up())
+                .load(now, copy, INDEX_RANGE, ask.follow_up(now))
         });
-        match fallback {
+        let index = match fallback {
             Some(Ok(index)) => {
-                self.indexes.release(now, &original);
-                Ok(index)
+                self.release_index(now, original.0);
+                index
             }
-            _ => (self.indexes.load(now, original, INDEX_RANGE, urgency))
-                .or_else(|miss| fallback.unwrap_or(Err(miss))),
-        }
+            _ => (self.indexes.load(now, original, INDEX_RANGE, ask))
+                .or_else(|miss| fallback.unwrap_or(Err(miss)))?,
+        };
+        let claim = Claim::ahead(ask.pace);
+        self.indexes.on_read(now, &index_key(index.name()), claim);
+        Ok(index)
     }
 
     fn block(
@@ -267,7 +378,7 @@ impl RemoteReader {
         now: Instant,
         index: &Index,
         entry: &BlockEntry,
-        urgency: Urgency,
+        ask: Ask,
     ) -> Result<Block, Miss> {
         let key = block_key(index, entry);
         if self.blocks.was_unreadable(&key) {
@@ -275,58 +386,41 @@ impl RemoteReader {
             let other = index_key(ObjectName::index(&index.log, &index.segment.repair_copy()));
             let other = self
                 .indexes
-                .load(now, other, INDEX_RANGE, urgency.of_follow_up());
+                .load(now, other, INDEX_RANGE, ask.follow_up(now));
             if matches!(other, Err(Miss::Later)) && self.blocks.get(now, &key).is_some() {
                 return Err(Miss::Later);
             }
             self.indexes.remove(&index_key(index.name()));
         }
 
-        let has_waited = self.blocks.is_queued(&key);
-        let block = self.blocks.load(now, key, block_range(entry), urgency);
-        if matches!(block, Err(Miss::Later)) && urgency != Urgency::CachedOnly {
-            // Without the index, the reader could not find the block when that has arrived. The wait for room can outlast a turn.
-            self.hold(now, index, entry);
-            if has_waited {
-                self.indexes.renew(now, &index_key(index.name()));
-            }
-        }
-        block
+        self.blocks.load(now, key, block_range(entry), ask)
     }
 
-    fn hold(&mut self, now: Instant, index: &Index, entry: &BlockEntry) {
-        self.indexes.hold(now, &index_key(index.name()));
-        self.blocks.hold(now, &block_key(index, entry));
-    }
-
-    fn release(&mut self, now: Instant, index: &Index, entry: &BlockEntry) {
-        self.blocks.release(now, &block_key(index, entry));
-
-        // Another reader of the segment would get its block without the index. It would wait for that until the block has left again.
-        let is_of_index = |chunk: ObjectName| chunk.chunk(0) == index.name().chunk(0);
-        if !self.blocks.is_any_awaited(now, is_of_index) {
-            self.indexes.release(now, &index_key(index.name()));
-        }
+    /// The index stays while another reader awaits one of its blocks.
+    fn release_index(&mut self, now: Instant, name: ObjectName) {
+        self.indexes.on_read(now, &index_key(name), Claim::Nobody);
     }
 
     /// A reader has skipped a lost segment, and needs room to learn about the next one.
     fn release_lost(&mut self, now: Instant, tiers: Tiers<'_>, segment: &RemoteSegmentV1) {
         for segment in [*segment, segment.repair_copy()] {
-            let name = ObjectName::index(&tiers.header(), &segment);
-            self.indexes.release(now, &index_key(name));
+            self.release_index(now, ObjectName::index(&tiers.header(), &segment));
         }
     }
 
     /// Starts the queued downloads that the caches and the rate limit allow. Returns whether any still waits.
     pub(super) fn start_downloads(&mut self, now: Instant) -> bool {
-        while self.indexes.start_next(now, &mut self.store).is_some() {}
-        while self.blocks.has_queued()
+        if self.indexes.has_queued(now) {
+            let pinned = self.blocks.awaited_segments(now);
+            while (self.indexes.start_next(now, &mut self.store, &pinned)).is_some() {}
+        }
+        while self.blocks.has_queued(now)
             && self.has_credit(now)
-            && let Some(bytes) = self.blocks.start_next(now, &mut self.store)
+            && let Some(bytes) = self.blocks.start_next(now, &mut self.store, &Pinned::new())
         {
             self.charge(now, bytes);
         }
-        self.indexes.has_queued() || self.blocks.has_queued()
+        self.indexes.has_queued(now) || self.blocks.has_queued(now)
     }
 
     fn has_credit(&mut self, now: Instant) -> bool {
@@ -363,6 +457,7 @@ impl RemoteReader {
     pub(super) fn drop_idle(&mut self, now: Instant) {
         self.indexes.drop_idle(now);
         self.blocks.drop_idle(now);
+        self.readers.drop_idle(now);
     }
 
     pub(super) const fn cached_bytes(&self) -> usize {

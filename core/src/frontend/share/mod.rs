@@ -259,6 +259,7 @@ impl ShareRequests {
             services,
             table: &mut self.table,
             memory: &mut self.memory,
+            connection: request.call.token.connection,
             results: &mut request.results,
             session: &request.session,
         };

@@ -12,13 +12,14 @@ use super::{
 use crate::{
     frontend::Services,
     id_ranges::SHARE_READS,
-    ids::{Epoch, Offset, TopicIdPartition},
+    ids::{ConnectionId, Epoch, Offset, TopicIdPartition},
     log::{
         AbortedTxn, FetchSlice, Listing, Log, RangeOptions, ReadError, ReadForm, ReadId,
         ReadOutcome, ReadRequest,
     },
     protocol::ErrorCode,
-    replication::{MISSING_BLOCKS_MAX, Partition, RemoteRead, SlotId, Tiers},
+    remote::cache::FetchId,
+    replication::{Partition, RemoteRead, SlotId, Tiers},
     share::{Claim, Isolation, ShareKey, ShareSettings},
     storage::Part,
     time::Instant,
@@ -29,6 +30,7 @@ pub(super) struct Context<'a, 'broker> {
     pub(super) services: &'a mut Services<'broker>,
     pub(super) table: &'a mut Table,
     pub(super) memory: &'a mut Memory,
+    pub(super) connection: ConnectionId,
     pub(super) results: &'a mut Results,
     pub(super) session: &'a SessionKey,
     pub(super) settings: ShareSettings,
@@ -304,7 +306,7 @@ impl Search {
             id: ReadId(SHARE_READS + id),
         };
         let (partitions, mut context) = cx.services.partitions();
-        let remote = RemoteRead::new(self.missing_blocks < MISSING_BLOCKS_MAX, usize::MAX);
+        let remote = self.remote_read(cx.connection);
         let outcome = partitions.read_with(&mut context, slot, request, remote)?;
         if matches!(outcome, ReadOutcome::Pending) {
             partition.reader = Some(self.fetch);
@@ -313,6 +315,30 @@ impl Search {
                 .start_read(id, log.map_or(0, |log| log.read_buffer_bytes(&request)));
         }
         Some(outcome)
+    }
+
+    const fn fetch_id(&self, connection: ConnectionId) -> FetchId {
+        FetchId {
+            connection,
+            request: self.fetch,
+        }
+    }
+
+    const fn remote_read(&self, connection: ConnectionId) -> RemoteRead {
+        RemoteRead {
+            fetch: Some(self.fetch_id(connection)),
+            missing_blocks: self.missing_blocks,
+            has_records: self.has_records,
+            is_full: false,
+        }
+    }
+
+    fn on_missing_block(&mut self, cx: &mut Context<'_, '_>) {
+        self.missing_blocks += 1;
+        if !self.has_records {
+            let fetch = self.fetch_id(cx.connection);
+            (cx.services.partitions).await_downloads(fetch, self.limits.deadline);
+        }
     }
 
     /// Reserves records from a read; returns whether the visit goes on.
@@ -330,7 +356,7 @@ impl Search {
             Ok(FetchSlice { size: 0, .. }) | Err(ReadError::OutOfRange { .. })
                 if is_remote(cx, id, visit.read.0) =>
             {
-                self.missing_blocks += 1;
+                self.on_missing_block(cx);
                 return false;
             }
             Ok(slice) => slice,

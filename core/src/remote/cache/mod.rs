@@ -1,33 +1,45 @@
 //! A bounded cache of downloads. A reader never blocks on the store: a miss queues the download, and the reader comes back.
 //!
-//! A download starts only when there is room for it, in the order of the misses. Its reader then has a turn in which nothing
-//! displaces it, so a full cache makes readers wait instead of downloading the same bytes again. Read-ahead gets only spare room.
+//! No reader that is away makes another wait for room. A miss waits only for downloads in flight and for entries that a reader is
+//! about to take, and evicts the rest in the order of [`Need`]. The one exception is the oldest *owed* entry, without which a reader
+//! that is never there when its download arrives would make no progress.
 //!
 //! No entry is certain to be there at a later call, so every method accepts a key that has left.
 
 mod entry;
+mod pace;
+mod starting;
 #[cfg(test)]
 mod tests;
+mod want;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     ops::Range,
 };
 
 use bytes::Bytes;
 
-use self::entry::{Entry, Need, State};
+pub(crate) use self::{
+    entry::Claim,
+    pace::{FetchId, Pace, Reader, Readers},
+    want::{Ask, Urgency},
+};
+use self::{
+    entry::{ABSENCE_MS, EXPECTED_MS, Entry, Need, State},
+    want::{Stage, Want},
+};
 use super::{Store, StoreError, StoreResult, keys::ObjectName};
 use crate::{
     capacity::{Capacity, LongWaits},
-    planted::{Planted, PlantedSet},
+    planted::PlantedSet,
     time::Instant,
 };
 
 /// The least that an entry counts for, which bounds their number.
 const ENTRY_BYTES_MIN: usize = 16 << 10;
 pub(crate) const RETRY_MS: u64 = 300;
-/// An entry or a queued download that nobody asks for is dropped after this time.
+/// An entry that nobody asks for is dropped after this time.
 const IDLE_MS: u64 = 30_000;
 
 /// An object, and the position and CRC of a block in it.
@@ -41,38 +53,16 @@ pub(crate) enum Miss {
     Unreadable,
 }
 
-/// Who misses an entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Urgency {
-    /// It starts no download.
-    CachedOnly,
-    /// It waits its turn.
-    Reader,
-    /// It has had its turn for an earlier download, which this one completes. It goes before other readers, but displaces none.
-    FollowUp,
-    /// It would fail if it waited much longer, so it goes before all readers, and may displace their entries.
-    First,
-}
+/// The remote segments whose indexes must stay, each as its chunk 0.
+pub(crate) type Pinned = BTreeSet<ObjectName>;
 
-impl Urgency {
-    /// Returns the urgency of a download that is of use only while the reader's previous one is cached.
-    ///
-    /// Behind a long queue, it would arrive after that one has left, again and again.
-    pub(crate) const fn of_follow_up(self) -> Self {
-        match self {
-            Self::Reader => Self::FollowUp,
-            other => other,
-        }
-    }
-}
-
-/// A download that waits for room.
 #[derive(Debug)]
-struct Queued {
-    range: Range<u64>,
-    urgency: Urgency,
-    since: Instant,
-    requested_at: Instant,
+struct Download {
+    key: CacheKey,
+    /// Whether a missing object is lost.
+    is_final: bool,
+    /// Whether it is for a prompt reader.
+    is_prompt: bool,
 }
 
 #[derive(Debug)]
@@ -84,11 +74,19 @@ pub(crate) struct Cache<T> {
     bytes_max: usize,
     bytes: usize,
     entries: BTreeMap<CacheKey, Entry<T>>,
-    /// Each with whether a missing object is lost.
-    downloads: BTreeMap<u64, (CacheKey, bool)>,
-    /// The keys of `queued`, in the order in which they start.
-    queue: VecDeque<CacheKey>,
-    queued: BTreeMap<CacheKey, Queued>,
+    downloads: BTreeMap<u64, Download>,
+    wants: BTreeMap<CacheKey, Want>,
+    next_place: u64,
+    /// Every other download goes to the oldest miss instead of the quickest reader.
+    is_turn_of_oldest: bool,
+    /// The download that is next waits for room, so read-ahead must not take any.
+    is_short_of_room: bool,
+    /// Until then, half of the cache and of its downloads is reserved for prompt readers.
+    reserved_until: Instant,
+    /// An entry was lately evicted before its reader was back.
+    crowded_until: Instant,
+    /// A miss has joined the queue since [`Self::take_new_miss`].
+    has_new_miss: bool,
     long_waits: LongWaits,
 }
 
@@ -107,8 +105,13 @@ impl<T: Clone> Cache<T> {
             bytes: 0,
             entries: BTreeMap::new(),
             downloads: BTreeMap::new(),
-            queue: VecDeque::new(),
-            queued: BTreeMap::new(),
+            wants: BTreeMap::new(),
+            next_place: 0,
+            is_turn_of_oldest: false,
+            is_short_of_room: false,
+            reserved_until: Instant::ORIGIN,
+            crowded_until: Instant::ORIGIN,
+            has_new_miss: false,
             long_waits: LongWaits::default(),
         }
     }
@@ -124,177 +127,115 @@ impl<T: Clone> Cache<T> {
         matches!(state, Some(State::Failed(Miss::Unreadable, _)))
     }
 
-    /// Returns an entry, or queues its download for [`Self::start_next`].
+    /// Returns an entry, or queues its download for [`Self::start_next`]. [`Self::on_read`] follows a use of the entry.
     pub(crate) fn load(
         &mut self,
         now: Instant,
         key: CacheKey,
         range: Range<u64>,
-        urgency: Urgency,
+        ask: Ask,
     ) -> Result<T, Miss> {
-        if let Some(cached) = self.get(now, &key) {
+        if ask.pace.is_prompt() {
+            self.reserved_until = now.plus_millis(EXPECTED_MS);
+        }
+        let entry = self.entries.get(&key);
+        let is_downloading = entry.is_some_and(|it| matches!(it.state, State::Downloading));
+        if !is_downloading && let Some(cached) = self.get(now, &key) {
             return cached;
         }
-        if urgency == Urgency::CachedOnly {
+        if ask.urgency == Urgency::CachedOnly {
             return Err(Miss::Later);
         }
 
-        let is_new = !self.queued.contains_key(&key);
-        let queued = self.queued.entry(key).or_insert_with(|| Queued {
-            range,
-            urgency: Urgency::Reader,
-            since: now,
-            requested_at: now,
-        });
-        queued.requested_at = now;
-        if urgency > queued.urgency {
-            queued.urgency = urgency;
-            self.queue.retain(|other| *other != key);
-            let is_ahead = |other: &&CacheKey| {
-                urgency < Urgency::First && self.queued[*other].urgency >= urgency
-            };
-            let position = self.queue.iter().take_while(is_ahead).count();
-            self.queue.insert(position, key);
-        } else if is_new {
-            self.queue.push_back(key);
-        }
+        let is_queued = |it: &Want| it.stage != Stage::Lost && now <= it.ask.until;
+        self.has_new_miss |= !self.wants.get(&key).is_some_and(is_queued);
+        self.next_place += 1;
+        let want = (self.wants.entry(key))
+            .and_modify(|it| it.on_ask(now, ask))
+            .or_insert_with(|| Want::new(now, range, self.next_place, ask));
+        want.stage = if is_downloading {
+            Stage::Started
+        } else {
+            Stage::Queued
+        };
         Err(Miss::Later)
     }
 
-    /// Keeps an entry for a reader that will come back for it.
-    pub(crate) fn hold(&mut self, now: Instant, key: &CacheKey) {
+    /// Returns whether a miss has joined the queue since the last call.
+    pub(crate) fn take_new_miss(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_miss)
+    }
+
+    /// Notes that a fetch stays in the broker for what it has missed.
+    pub(crate) fn on_waiting(&mut self, fetch: FetchId, deadline: Instant) {
+        let asks = self.wants.values_mut().map(|it| &mut it.ask);
+        for ask in asks.filter(|it| it.fetch == Some(fetch)) {
+            ask.until = ask.until.max(deadline);
+        }
+    }
+
+    /// Notes that a reader has got what it wanted from an entry, and who reads it next.
+    pub(crate) fn on_read(&mut self, now: Instant, key: &CacheKey, claim: Claim) {
         if let Some(entry) = self.entries.get_mut(key) {
-            entry.hold(now);
+            entry.claim(now, claim);
+            if matches!(entry.state, State::Ready(_)) {
+                self.wants.remove(key);
+            }
         }
-    }
-
-    /// Starts an entry's turn again, because its reader cannot use it yet.
-    pub(crate) fn renew(&mut self, now: Instant, key: &CacheKey) {
-        if let Some(entry) = self.entries.get_mut(key) {
-            entry.renew(now);
-        }
-    }
-
-    /// Makes an entry evictable, after those that were used earlier.
-    pub(crate) fn release(&mut self, now: Instant, key: &CacheKey) {
-        if let Some(entry) = self.entries.get_mut(key) {
-            entry.release(now);
-        }
-    }
-
-    pub(crate) fn is_queued(&self, key: &CacheKey) -> bool {
-        self.queued.contains_key(key)
-    }
-
-    /// Returns whether a reader waits for a part of one of the `selected` objects, or has its turn with one.
-    pub(crate) fn is_any_awaited(
-        &self,
-        now: Instant,
-        selected: impl Fn(ObjectName) -> bool,
-    ) -> bool {
-        let awaited = self.entries.iter().filter(|it| it.1.is_awaited(now));
-        let mut keys = self.queued.keys().chain(awaited.map(|it| it.0));
-        keys.any(|key| selected(key.0))
-    }
-
-    pub(crate) fn has_queued(&self) -> bool {
-        !self.queue.is_empty()
-    }
-
-    /// Starts the first queued download if there is room for it, and returns its size.
-    pub(crate) fn start_next(&mut self, now: Instant, store: &mut Store) -> Option<u64> {
-        while let Some(&key) = self.queue.front()
-            && self.queued[&key].requested_at.plus_millis(IDLE_MS) < now
-        {
-            self.queue.pop_front();
-            self.queued.remove(&key);
-        }
-        let key = *self.queue.front()?;
-        if Capacity::RemoteDownloads.is_full(self.planted, self.downloads.len()) {
-            return None;
-        }
-
-        let first = &self.queued[&key];
-        let (range, since) = (first.range.clone(), first.since);
-        let is_urgent = first.urgency == Urgency::First;
-        let displaces = if is_urgent { Need::Held } else { Need::Overdue };
-        if !self.make_room(now, counted(&range), displaces) {
-            self.long_waits.on_rejected(now, now.since(since));
-            return None;
-        }
-        self.queue.pop_front();
-        self.queued.remove(&key);
-        let entry = self.download(now, store, key, range.clone())?;
-        entry.begin_turn(now, is_urgent);
-        Some(range.end - range.start)
-    }
-
-    /// Starts a download that no reader needs yet, if that leaves room for the others. Returns whether it did.
-    pub(crate) fn read_ahead(
-        &mut self,
-        now: Instant,
-        store: &mut Store,
-        key: CacheKey,
-        range: Range<u64>,
-    ) -> bool {
-        let downloads_max = Capacity::RemoteDownloads.size(self.planted).div_ceil(2);
-        let is_greedy = self.planted.has(Planted::READ_AHEAD_EVICTS_READ_BLOCK);
-        if (self.has_queued() && !is_greedy) || self.downloads.len() >= downloads_max {
-            return false;
-        }
-        let needed = (self.entries.values()).filter(|it| self.need(now, it) > Need::Abandoned);
-        let needed_bytes: usize = needed.map(|it| it.bytes).sum();
-        let added_bytes = if is_greedy { 0 } else { counted(&range) };
-        needed_bytes + added_bytes <= self.bytes_max / 2
-            && self.make_room(now, counted(&range), Need::Abandoned)
-            && self.download(now, store, key, range).is_some()
     }
 
     /// Notes that a reader is still approaching an entry. Returns false if it should be downloaded.
-    pub(crate) fn expect_reader(&mut self, now: Instant, key: &CacheKey) -> bool {
+    pub(crate) fn expect_reader(&mut self, now: Instant, key: &CacheKey, pace: Pace) -> bool {
         let entry = self.entries.get_mut(key);
         let entry = entry.filter(|it| it.value(now).is_some());
-        entry.map(|it| it.expect_reader(now)).is_some()
+        entry.map(|it| it.claim(now, Claim::ahead(pace))).is_some()
     }
 
-    fn need(&self, now: Instant, entry: &Entry<T>) -> Need {
-        match self.planted.has(Planted::READ_AHEAD_EVICTS_READ_BLOCK) {
-            true => entry.need_by_age(now),
-            false => entry.need(now),
-        }
+    /// Returns the segments of the blocks that a reader is about to take. It could not find them without their indexes.
+    pub(crate) fn awaited_segments(&self, now: Instant) -> Pinned {
+        let kept = self.needs(now, &Pinned::new());
+        let kept = kept
+            .into_iter()
+            .filter(|it| it.0 >= Need::Kept)
+            .map(|it| it.2);
+        let keys = kept.chain(self.queued(now).map(|it| *it.0));
+        keys.map(|key| key.0.chunk(0)).collect()
     }
 
-    /// Evicts what is needed no more than `displaces`, until `bytes` fit. An entry that exceeds the cache gets it for itself.
-    ///
-    /// It evicts even if that is not enough yet: entries that come and go would otherwise keep a large download out for ever.
-    fn make_room(&mut self, now: Instant, bytes: usize, displaces: Need) -> bool {
-        while self.bytes > self.bytes_max.saturating_sub(bytes) {
-            self.capacity.mark_full(self.planted);
-            let ranked =
-                (self.entries.iter()).map(|(key, it)| (self.need(now, it), it.used_at, *key));
-            match ranked.min() {
-                Some((need, _, key)) if need <= displaces => self.remove(&key),
-                _ => return false,
-            }
-        }
-        true
+    /// Returns whether a download waits to start.
+    pub(crate) fn has_queued(&self, now: Instant) -> bool {
+        self.queued(now).next().is_some()
     }
 
-    /// Returns `None` on a broker without a store.
-    fn download(
-        &mut self,
-        now: Instant,
-        store: &mut Store,
-        key: CacheKey,
-        range: Range<u64>,
-    ) -> Option<&mut Entry<T>> {
-        let (object, bytes) = (store.keys()?.object(key.0), counted(&range));
-        let id = store.read_back(object, range);
-        self.downloads.insert(id, (key, store.knows_sources));
-        self.remove(&key);
-        self.bytes += bytes;
-        let entry = self.entries.entry(key);
-        Some(entry.or_insert_with(|| Entry::downloading(now, bytes)))
+    /// Lists the misses that may start: those whose readers are there, and the oldest owed one.
+    fn queued(&self, now: Instant) -> impl Iterator<Item = (&CacheKey, &Want)> {
+        let owed = self.oldest_owed(now);
+        self.wants.iter().filter(move |(_, it)| {
+            it.stage == Stage::Queued && (now <= it.ask.until || Some(it.place) == owed)
+        })
+    }
+
+    /// Returns the place of the one miss that is downloaded and kept although its reader is away.
+    fn oldest_owed(&self, now: Instant) -> Option<u64> {
+        let owed = self.wants.iter().filter(|(key, want)| {
+            let is_held = |entry: &Entry<T>| entry.need(now, Some(want)) >= Need::Owed;
+            want.is_owed
+                && (want.stage == Stage::Queued || self.entries.get(key).is_some_and(is_held))
+        });
+        owed.map(|(_, it)| it.place).min()
+    }
+
+    /// Lists the entries with what decides the order of their eviction.
+    fn needs(&self, now: Instant, pinned: &Pinned) -> Vec<(Need, Instant, CacheKey)> {
+        let owed = self.oldest_owed(now);
+        let needs = self.entries.iter().map(|(key, entry)| {
+            let want = self.wants.get(key).filter(|it| it.stage == Stage::Started);
+            let is_kept =
+                want.is_some_and(|it| Some(it.place) == owed) || pinned.contains(&key.0.chunk(0));
+            let least = if is_kept { Need::Kept } else { Need::Done };
+            (entry.need(now, want).max(least), entry.used_at, *key)
+        });
+        needs.collect()
     }
 
     /// Returns the object, if the request was one of this cache.
@@ -305,12 +246,19 @@ impl<T: Clone> Cache<T> {
         (id, result): (u64, &StoreResult),
         decode: impl FnOnce(&Bytes, CacheKey) -> Option<T>,
     ) -> Option<ObjectName> {
-        let (key, is_final) = self.downloads.remove(&id)?;
+        let Download { key, is_final, .. } = self.downloads.remove(&id)?;
         let value = match result {
             Err(StoreError::Missing) if !is_final => Err(Miss::Later),
             Ok(bytes) => decode(bytes, key).ok_or(Miss::Unreadable),
             Err(StoreError::Missing) => Err(Miss::Unreadable),
             Err(StoreError::Failed(_)) => Err(Miss::Later),
+        };
+        let bytes = if value.is_ok() {
+            result.as_ref().map_or(0, Bytes::len).max(ENTRY_BYTES_MIN)
+        } else {
+            // The entry reports the failure until a reader may ask for another try.
+            self.wants.remove(&key);
+            ENTRY_BYTES_MIN
         };
         let state = match value {
             Ok(value) => State::Ready(value),
@@ -323,7 +271,6 @@ impl<T: Clone> Cache<T> {
         };
 
         if let Some(entry) = self.entries.get_mut(&key) {
-            let bytes = result.as_ref().map_or(0, Bytes::len).max(ENTRY_BYTES_MIN);
             self.bytes = self.bytes - entry.bytes + bytes;
             entry.on_downloaded(now, state, bytes);
         }
@@ -331,15 +278,22 @@ impl<T: Clone> Cache<T> {
     }
 
     pub(crate) fn drop_idle(&mut self, now: Instant) {
-        let is_idle = |it: &Entry<T>| {
-            it.need(now) != Need::Downloading && it.used_at.plus_millis(IDLE_MS) < now
-        };
-        let idle = self.entries.extract_if(.., |_, it| is_idle(it));
-        self.bytes -= idle.map(|(_, it)| it.bytes).sum::<usize>();
+        let idle = self.entries.iter().filter(|(_, it)| {
+            !matches!(it.state, State::Downloading) && it.used_at.plus_millis(IDLE_MS) < now
+        });
+        for key in Vec::from_iter(idle.map(|it| *it.0)) {
+            self.remove(&key);
+        }
+        self.wants.retain(|_, it| !it.is_forgotten(now));
     }
 
     pub(crate) fn remove(&mut self, key: &CacheKey) {
         self.bytes -= self.entries.remove(key).map_or(0, |it| it.bytes);
+        if let Some(want) = self.wants.get_mut(key)
+            && want.stage == Stage::Started
+        {
+            want.on_evicted();
+        }
     }
 
     pub(crate) const fn bytes(&self) -> usize {
@@ -350,9 +304,4 @@ impl<T: Clone> Cache<T> {
     pub(crate) fn is_too_small(&self, now: Instant) -> bool {
         self.long_waits.is_recent(now)
     }
-}
-
-fn counted(range: &Range<u64>) -> usize {
-    let bytes = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
-    bytes.max(ENTRY_BYTES_MIN)
 }

@@ -14,7 +14,7 @@ impl Partitions {
         slot: SlotId,
         request: ReadRequest,
     ) -> Option<ReadOutcome> {
-        self.read_with(context, slot, request, RemoteRead::new(true, usize::MAX))
+        self.read_with(context, slot, request, RemoteRead::default())
     }
 
     /// As [`Self::read`]. `remote` applies to records that are only in the remote tier.

@@ -15,7 +15,7 @@ use crate::{
     planted::{Planted, PlantedSet},
     remote::{
         Store, StoreResult, StoreStatus,
-        cache::{Miss, Urgency},
+        cache::{FetchId, Miss, Urgency},
     },
     replication::{
         Outcome, Partition, RateLimit, RemoteRead, SlotId, Tiers, remote_reader::RemoteReader,
@@ -23,7 +23,7 @@ use crate::{
     time::Instant,
 };
 
-/// Lookups and queued downloads try again at this interval: a failed download, a turn and the rate limit end without an input.
+/// Lookups and queued downloads try again at this interval: a failed download, the keeping of an entry and the rate limit end without an input.
 const RETRY_MS: u64 = 100;
 const LOOKUPS_MAX: usize = 20_000;
 
@@ -180,6 +180,11 @@ impl Partitions {
         self.remote.reader.is_cache_too_small(now)
     }
 
+    /// Keeps the downloads that a fetch has missed coming until its deadline. Without this, the fetch counts as having responded.
+    pub(crate) fn await_downloads(&mut self, fetch: FetchId, deadline: Instant) {
+        self.remote.reader.on_waiting(fetch, deadline);
+    }
+
     /// Wakes the requests that wait on a partition.
     pub(crate) fn wake(&mut self, slot: SlotId) {
         self.outcomes.push_back(Outcome::Moved(slot));
@@ -208,7 +213,10 @@ impl Partitions {
 
         let now = context.now.instant;
         let result = self.remote.reader.read(now, partition, request, read);
-        self.remote.start_downloads(now);
+        // Each download wakes all fetches of its partition. Their repeated misses must not each visit the queue.
+        if self.remote.reader.take_new_miss() || result.as_ref().is_ok_and(|it| it.0.size > 0) {
+            self.remote.start_downloads(now);
+        }
         Some(match result {
             Ok((slice, mut aborted)) => {
                 if context.planted.has(Planted::LOCAL_ABORT_LIST) {

@@ -9,12 +9,12 @@ use crate::{
     replication::{FetchGrant, FetchSessions, SlotId},
 };
 
-/// A queued download is dropped unless its reader asks again within 30 s.
+/// The cache forgets a reader that does not ask again within 30 s.
 const DOWNLOAD_WAIT_MS_MAX: u64 = 20_000;
 
 impl Fetching {
     /// Lets a fetch that found only records to download wait for `remote.fetch.max.wait.ms`, as in Kafka.
-    pub(in crate::frontend::fetch) fn await_downloads(&mut self, services: &Services<'_>) {
+    pub(in crate::frontend::fetch) fn await_downloads(&mut self, services: &mut Services<'_>) {
         if self.bytes == 0
             && self.sender.follower().is_none()
             && self.entries.iter().any(|it| it.is_remote(services))
@@ -28,6 +28,9 @@ impl Fetching {
             let deadline = self.deadline.max(now.plus_millis(wait_ms));
             self.deadline = deadline.min(now.plus_millis(DOWNLOAD_WAIT_MS_MAX));
             self.last_round = false;
+        }
+        if !self.is_enough(services.reads_near) {
+            (services.partitions).await_downloads(self.fetch_id(), self.deadline);
         }
     }
 

@@ -16,9 +16,10 @@ use crate::{
     },
     planted::Planted,
     protocol::{ErrorCode, FetchPartition, FetchRequest},
+    remote::cache::FetchId,
     replication::{
-        ByteRateLimiter, FetchContext, FetchGrant, FetchSessions, FollowerFetch,
-        MISSING_BLOCKS_MAX, PartitionState, RateLimit, Reader, RemoteRead, SlotId, Tiers,
+        ByteRateLimiter, FetchContext, FetchGrant, FetchSessions, FollowerFetch, PartitionState,
+        RateLimit, Reader, RemoteRead, SlotId, Tiers,
     },
     storage::Part,
     time::Instant,
@@ -159,6 +160,13 @@ impl Fetching {
         }
     }
 
+    const fn fetch_id(&self) -> FetchId {
+        FetchId {
+            connection: self.call.token.connection,
+            request: self.call.token.seq,
+        }
+    }
+
     pub(super) fn slots(&self) -> impl Iterator<Item = SlotId> {
         self.entries.iter().filter_map(|entry| entry.slot.ok())
     }
@@ -266,12 +274,12 @@ impl Fetching {
             (request.max_bytes, request.min_one_batch) = (0, false);
             self.must_respond = true;
         }
-        // A read that can return nothing starts no download.
-        let has_room = request.max_bytes > 0 || request.min_one_batch;
-        let remote = RemoteRead::new(
-            has_room && self.missing_blocks < MISSING_BLOCKS_MAX,
-            usize::MAX,
-        );
+        let remote = RemoteRead {
+            fetch: Some(self.fetch_id()),
+            missing_blocks: self.missing_blocks,
+            has_records: self.bytes > 0,
+            is_full: request.max_bytes == 0 && !request.min_one_batch,
+        };
 
         let (partitions, mut context) = services.partitions();
         match partitions.read_with(&mut context, slot, request, remote) {
