@@ -99,7 +99,7 @@ fn stale_replica_does_not_outrank_an_emptied_one() {
     drill::run(Family::Cluster, 0xd20021f, None).assert_ok();
 }
 
-/// Both caches of downloads are full, and a reader waits for its block for longer than the turn of its index.
+/// Both caches of downloads are full, and a reader needs its index for as long as it waits for its block.
 #[test]
 fn tiered_reader_keeps_its_index_while_its_block_is_queued() {
     drill::run(Family::Cluster, 0x115208a, None).assert_ok();

@@ -1,6 +1,7 @@
 //! Tests tiered storage on three brokers and an in-memory object store.
 
 mod lasting;
+mod neighbours;
 mod repairs;
 
 use std::collections::BTreeMap;

@@ -25,7 +25,8 @@ use crate::{
 
 /// The longest that a client may get nothing. All other clients together need under a minute for one turn each.
 const TURN_MS: u64 = 180_000;
-/// Downloads may be this many times the delivered bytes, plus one block for each client that reads nothing.
+/// Downloads may be this many times the delivered bytes, plus one block for each client that reads nothing, and for each smaller piece
+/// that a slow reader takes.
 const DOWNLOAD_RATIO_MAX: u64 = 4;
 const PARTITION_BYTES: usize = 450_000;
 const BATCHES_MAX: usize = 24;
@@ -67,6 +68,8 @@ struct Crowd {
     /// The readers that have yet to see all their records.
     unfinished: Cell<usize>,
     delivered_bytes: Cell<u64>,
+    /// The size of the blocks that slow readers have taken pieces of, once for each piece.
+    revisited_bytes: Cell<u64>,
 }
 
 pub(super) async fn run(auditor: &mut Auditor) -> Step {
@@ -115,7 +118,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     let delivered = crowd.delivered_bytes.get();
     let unread = stalled * (PARTITION_BYTES as u64) * crowd.partitions as u64;
     crowd.expect(
-        downloaded <= DOWNLOAD_RATIO_MAX * delivered + unread,
+        downloaded <= DOWNLOAD_RATIO_MAX * delivered + unread + crowd.revisited_bytes.get(),
         "downloads stay within a small multiple of the delivered bytes",
         || format!("{downloaded} bytes downloaded for {delivered}"),
     )?;
@@ -149,6 +152,7 @@ impl Crowd {
             is_healed: plan.must_complete,
             unfinished: Cell::new(0),
             delivered_bytes: Cell::new(0),
+            revisited_bytes: Cell::new(0),
         }
     }
 

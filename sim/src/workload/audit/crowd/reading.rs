@@ -8,7 +8,7 @@ use seedlog_core::protocol::{
     },
 };
 
-use super::{Crowd, Kind, TURN_MS, draw_speed};
+use super::{Crowd, Kind, SEGMENT_BATCHES, TURN_MS, draw_speed};
 use crate::{
     application::Observation,
     batch::BatchHeader,
@@ -25,6 +25,8 @@ use crate::{
 
 const SHARE_FETCH_VERSION: i16 = 1;
 const EMPTY_PAUSE_MS: u64 = 100;
+/// A broker keeps a block for 100 ms between two reads. The network and the broker may take half of that.
+const PROMPT_MS: u64 = 50;
 
 pub(super) struct Reader<'a> {
     crowd: &'a Crowd,
@@ -163,6 +165,7 @@ impl<'a> Reader<'a> {
             crowd.delivered_bytes.update(|sum| sum + bytes as u64);
             if bytes > 0 {
                 served_at = io.now();
+                self.count_piece(bytes as u64);
             }
             crowd.expect(
                 io.now() < served_at.plus_millis(TURN_MS),
@@ -194,6 +197,15 @@ impl<'a> Reader<'a> {
             io.observe(Observation::Activity("crowd-in-share-group"));
         }
         Ok(())
+    }
+
+    /// A busy cache does not keep the rest of a block for a slow reader.
+    fn count_piece(&self, bytes: u64) {
+        let block_bytes = (SEGMENT_BATCHES * self.crowd.record_bytes) as u64;
+        let transfer_ms = self.speed.bytes_per_ms().map_or(0, |rate| bytes / rate);
+        if bytes < block_bytes && self.pause_ms + transfer_ms > PROMPT_MS {
+            self.crowd.revisited_bytes.update(|sum| sum + block_bytes);
+        }
     }
 
     /// Returns the size of the records.
