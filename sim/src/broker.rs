@@ -14,7 +14,7 @@ use seedlog_core::{
     remote::StoreRequest,
     replay_check::{Comparison, Perform},
     replication::{FlushPolicy, PartitionState},
-    storage::RecordBuffer,
+    storage::{FetchReads, RecordBuffer},
     time::{Instant, Now},
 };
 
@@ -171,8 +171,8 @@ impl Node for RealBroker {
         self.broker.compare_with_replay(perform)
     }
 
-    fn fetch_read_bytes(&self) -> u64 {
-        self.broker.fetch_read_bytes()
+    fn fetch_reads(&self) -> FetchReads {
+        self.broker.fetch_reads()
     }
 
     fn client_memory(&self) -> usize {

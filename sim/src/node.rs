@@ -7,6 +7,7 @@ use seedlog_core::{
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
     protocol::health::Condition,
     replay_check::{Comparison, Perform},
+    storage::FetchReads,
     time::{Instant, Now},
 };
 
@@ -46,9 +47,9 @@ pub trait Node {
         0
     }
 
-    /// Returns the size of all reads that its fetches have submitted.
-    fn fetch_read_bytes(&self) -> u64 {
-        0
+    /// Returns what its fetches have read, apart from their file ranges.
+    fn fetch_reads(&self) -> FetchReads {
+        FetchReads::default()
     }
 }
 

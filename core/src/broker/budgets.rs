@@ -6,6 +6,7 @@ use crate::{
     config::broker_keys,
     ids::ConnectionId,
     protocol::health::{Condition, ConditionKind},
+    storage::FetchReads,
     time::Instant,
 };
 
@@ -27,10 +28,10 @@ impl Broker {
         self.frontend.counted_bytes() + self.replicas.partitions().remote_cache_bytes()
     }
 
-    /// Returns the size of all reads that fetches have submitted. The driver's reads of their file ranges are not included.
+    /// Returns what fetches have read since the start.
     #[must_use]
-    pub const fn fetch_read_bytes(&self) -> u64 {
-        self.storage.fetch_read_bytes()
+    pub const fn fetch_reads(&self) -> FetchReads {
+        self.storage.fetch_reads()
     }
 
     /// Names the budgets for which clients wait long.

@@ -17,8 +17,8 @@ use crate::{
     remote::{
         Store, StoreResult,
         cache::{
-            Ask, Cache, CacheKey, Claim, FetchId, Miss, Pace, Pinned, RETRY_MS, Reader, Readers,
-            Urgency,
+            BlockRequest, Cache, CacheKey, Claim, FetchId, Miss, Pace, Pinned, RETRY_MS, Reader,
+            Readers, Urgency,
         },
         format::{Block, BlockEntry, INDEX_RANGE, Index},
         keys::ObjectName,
@@ -134,7 +134,7 @@ impl RemoteReader {
             Urgency::CachedOnly
         };
 
-        let ask = Ask::of_fetch(now, urgency, reader.pace(), read.fetch, reader.deadline);
+        let ask = BlockRequest::of_fetch(now, urgency, reader.pace(), read.fetch, reader.deadline);
         let result = self.read_block(now, partition, request, ask);
         match (&result, read.fetch) {
             (Ok((slice, _)), Some(fetch)) if slice.size > 0 => self.readers.on_served(now, fetch),
@@ -164,7 +164,7 @@ impl RemoteReader {
         now: Instant,
         partition: &Partition,
         request: &ReadRequest,
-        ask: Ask,
+        ask: BlockRequest,
     ) -> Result<(FetchSlice, Vec<AbortedTxn>), Miss> {
         let tiers = Tiers::of(partition);
         let segment = tiers
@@ -292,7 +292,7 @@ impl RemoteReader {
         urgency: Urgency,
     ) -> Result<Option<FoundOffset>, Miss> {
         let (from, until) = (&mut left.start, left.end);
-        let ask = Ask::polling(now, urgency);
+        let ask = BlockRequest::polling(now, urgency);
         let segments = tiers
             .manifest()
             .matching(*from, |it| it.max_timestamp >= time)
@@ -340,7 +340,12 @@ impl RemoteReader {
         segment: &RemoteSegmentV1,
     ) -> Result<Bytes, Miss> {
         // A new leader accepts no write without it.
-        let index = self.index(now, tiers, segment, Ask::polling(now, Urgency::First))?;
+        let index = self.index(
+            now,
+            tiers,
+            segment,
+            BlockRequest::polling(now, Urgency::First),
+        )?;
         self.release_index(now, index.name());
         Ok(index.producers.clone())
     }
@@ -350,7 +355,7 @@ impl RemoteReader {
         now: Instant,
         tiers: Tiers<'_>,
         segment: &RemoteSegmentV1,
-        ask: Ask,
+        ask: BlockRequest,
     ) -> Result<Arc<Index>, Miss> {
         self.store.keys().ok_or(Miss::Unreadable)?;
         let [original, copy] = [*segment, segment.repair_copy()]
@@ -378,7 +383,7 @@ impl RemoteReader {
         now: Instant,
         index: &Index,
         entry: &BlockEntry,
-        ask: Ask,
+        ask: BlockRequest,
     ) -> Result<Block, Miss> {
         let key = block_key(index, entry);
         if self.blocks.was_unreadable(&key) {

@@ -159,17 +159,26 @@ pub struct StorageQueue {
     next_file: u64,
     next_op: u64,
     record: Option<RecordWrite>,
-    fetch_read_bytes: u64,
+    fetch_reads: FetchReads,
+}
+
+/// What the core has read for Fetch and ShareFetch requests. The driver's reads of their file ranges are not included.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FetchReads {
+    /// The size of the reads, of indexes too.
+    pub bytes: u64,
+    /// How often the batches of a partition had to be found on the disk.
+    pub searches: u64,
 }
 
 impl StorageQueue {
-    /// Counts a read that serves a Fetch or a ShareFetch.
-    pub(crate) const fn count_fetch_read(&mut self, bytes: u32) {
-        self.fetch_read_bytes += bytes as u64;
+    pub(crate) const fn fetch_reads(&self) -> FetchReads {
+        self.fetch_reads
     }
 
-    pub(crate) const fn fetch_read_bytes(&self) -> u64 {
-        self.fetch_read_bytes
+    pub(crate) const fn count_fetch_reads(&mut self, more: FetchReads) {
+        self.fetch_reads.bytes += more.bytes;
+        self.fetch_reads.searches += more.searches;
     }
 
     /// Reserves an id for a file about to be opened.

@@ -113,7 +113,7 @@ pub(crate) const BASE: Workload = Workload {
     metrics: &[THROUGHPUT, CPU],
 };
 
-/// Seedlog does not verify what it wrote in the last two seconds.
+/// Release 0.4.0, as a baseline, does not verify what it wrote in the last two seconds.
 pub(crate) const ONE_CONSUMER: Workload = Workload {
     name: "Consume",
     flags: &["-mode=consume", "-age=2s"],

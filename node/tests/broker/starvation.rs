@@ -8,15 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use seedlog_core::{
-    batch::{BatchBuilder, Compression, NewRecord},
-    protocol::{
-        encode_request,
-        messages::{
-            ApiVersionsRequestData, FetchRequestData,
-            wire::fetch_request::{FetchPartition, FetchTopic},
-        },
-    },
+use seedlog_core::protocol::{
+    encode_request,
+    messages::{ApiVersionsRequestData, DescribeConfigsRequestData, DescribeConfigsResource},
 };
 use seedlog_test_support::{
     application::wait_until,
@@ -144,53 +138,45 @@ fn slow_sender_is_not_closed_and_its_request_is_stored() {
 #[ignore = "slow: .ci/long slow-tests"]
 fn stopped_reader_is_closed_for_others_and_a_slow_one_is_not() {
     thread::scope(|scope| {
-        for cores in [1, 8] {
+        for cores in [1, 4] {
             scope.spawn(move || read_beside_a_stopped_and_a_slow_reader(cores));
         }
     });
 }
 
-/// The responses of a compacted topic are in memory, and two of them fill the share for responses.
+/// Two descriptions of all topics fill the share for responses.
 fn read_beside_a_stopped_and_a_slow_reader(cores: usize) {
     const BYTES: usize = 15_000_000;
     let dir = temp_dir();
-    let mut site = Site::standalone(dir.path(), "seedlog.memory.budget.bytes=150000000\n");
+    let mut site = Site::standalone(dir.path(), "seedlog.memory.budget.bytes=100000000\n");
     site.pretend_cores(cores);
     let broker = site.start();
     let mut client = Connection::to(broker.address());
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("max.message.bytes", "16000000"),
-    ];
-    assert_eq!(client.create_topic("t", 1, &configs).unwrap(), 0);
-    client.await_topic("t");
-    let mut builder = BatchBuilder::new(Compression::None);
-    let (key, value, headers) = (Some(&b"key"[..]), Some(&vec![7; BYTES][..]), &[]);
-    builder
-        .append(&NewRecord {
-            timestamp: 1,
-            key,
-            value,
-            headers,
-        })
-        .unwrap();
-    let batch = [(0, builder.build().unwrap().to_vec())];
-    assert_eq!(client.produce("t", -1, &batch).unwrap()[0].error, 0);
+    let mut request = DescribeConfigsRequestData::default()
+        .with_include_documentation(true)
+        .with_include_synonyms(true);
+    let frame = loop {
+        for _ in 0..200 {
+            let name = format!("t{}", request.resources.len());
+            assert_eq!(client.create_topic(&name, 1, &[]).unwrap(), 0);
+            let topic = DescribeConfigsResource::default().with_resource_type(2);
+            (request.resources).push(
+                topic
+                    .with_resource_name(text(&name))
+                    .with_configuration_keys(None),
+            );
+        }
+        let frame = encode_request(3, 1, "reader", &request).unwrap();
+        client.send_bytes(&frame).unwrap();
+        if client.receive().unwrap().1.len() > BYTES {
+            break frame;
+        }
+    };
 
-    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
-    let topic = FetchTopic::default()
-        .with_topic(text("t"))
-        .with_partitions(vec![partition]);
-    let fetch = FetchRequestData::default()
-        .with_topics(vec![topic])
-        .with_max_wait_ms(100)
-        .with_min_bytes(1);
-    let frame = encode_request(11, 1, "reader", &fetch).unwrap();
     let [mut stopped, mut slow] = [(); 2].map(|()| {
         let (mut stream, mut size) = (TcpStream::connect(broker.address()).unwrap(), [0; 4]);
         stream.write_all(&frame).unwrap();
         stream.read_exact(&mut size).unwrap();
-        assert!(u32::from_be_bytes(size) as usize > BYTES);
         stream.take(BYTES as u64)
     });
     // 50 kB/s
@@ -200,11 +186,9 @@ fn read_beside_a_stopped_and_a_slow_reader(cores: usize) {
     };
     thread::scope(|scope| {
         let other = scope.spawn(|| {
-            wait_until("the record", || {
-                let response = client.call(11, &fetch).unwrap();
-                let records = &response.responses[0].partitions[0].records;
-                records.as_ref().is_some_and(|it| it.len() > BYTES)
-            });
+            client.send_bytes(&frame).unwrap();
+            assert!(client.wait(TIMEOUT).unwrap());
+            assert!(client.receive().unwrap().1.len() > BYTES);
         });
         while !other.is_finished() {
             read_a_little();

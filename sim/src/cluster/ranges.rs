@@ -1,15 +1,20 @@
 //! Reads the file ranges of responses as a node does, and checks what fetches read against what they deliver.
 
 use bytes::Bytes;
-use seedlog_core::storage::{FaultKind, Frame, Part, RangeError, RangeReader, StorageFault};
+use seedlog_core::storage::{
+    FaultKind, FetchReads, Frame, Part, RangeError, RangeReader, StorageFault,
+};
 
 use super::Cluster;
 
-/// Far less than a node's, so that the steps end inside small batches too.
-const STEP_BYTES: usize = 1 << 10;
+/// As on a node.
+const STEP_BYTES: usize = 64 << 10;
 
 /// The book's bound on the bytes read for each one that is delivered, in tenths.
 const READ_TENTHS_MAX: u64 = 22;
+/// The index has an entry only this often by default, so any broker reads up to this much to find a batch, however small.
+const SEARCH_BYTES: u64 = 4 << 10;
+
 /// What fetches may have read that they have not delivered yet.
 const PENDING_BYTES: u64 = 16 << 10;
 
@@ -57,14 +62,22 @@ impl Cluster {
         let (Frame::Parts(parts), host) = (frame, &mut self.hosts[node]) else {
             return;
         };
-        let ranges = parts.iter().filter(|it| matches!(it, Part::File(_)));
+        // The empty batches that a consumer does not get lie between those that it does.
+        let ranges = parts.iter().map(|part| match part {
+            Part::File(range) => u64::from(range.len),
+            Part::Bytes(_) | Part::Downloaded(_) => 0,
+        });
         let costs = &mut host.fetch_costs;
-        costs.delivered_bytes += ranges.map(|it| it.len() as u64).sum::<u64>();
+        costs.delivered_bytes += ranges.sum::<u64>();
 
-        let located = host.machine.as_ref().map_or(0, |it| it.fetch_read_bytes());
-        let (read, delivered) = (costs.read_bytes + located, costs.delivered_bytes);
-        if read > delivered * READ_TENTHS_MAX / 10 + PENDING_BYTES {
-            let seen = format!("broker {} has read {read} bytes for {delivered}", node + 1);
+        let FetchReads { bytes, searches } =
+            host.machine.as_ref().map_or_default(|it| it.fetch_reads());
+        let (read, delivered) = (costs.read_bytes + bytes, costs.delivered_bytes);
+        if read > delivered * READ_TENTHS_MAX / 10 + searches * SEARCH_BYTES + PENDING_BYTES {
+            let seen = format!(
+                "broker {} has read {read} bytes for {delivered}, in {searches} searches",
+                node + 1
+            );
             self.fail(
                 "FetchCost",
                 "fetches read at most 2.2 times what they deliver",

@@ -152,7 +152,7 @@ fn unread_responses_are_whole_and_hold_no_records() {
             assert!(response.memory() < 2000);
         }
         assert_eq!(host.broker.client_bytes(), 0);
-        assert!(host.broker.fetch_read_bytes() < CLIENTS * TOPICS as u64 * 100);
+        assert!(host.broker.fetch_reads().bytes < CLIENTS * TOPICS as u64 * 100);
     }
 }
 
@@ -167,7 +167,7 @@ fn full_response_reads_nothing_of_the_remaining_partitions() {
             .as_ref()
             .is_some_and(|it| !it.is_empty())
     });
-    assert_eq!((served.count(), host.broker.fetch_read_bytes()), (3, 61));
+    assert_eq!((served.count(), host.broker.fetch_reads().bytes), (3, 61));
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn fetch_that_waits_for_min_bytes_reads_nothing_meanwhile() {
     }
     stalled.settle(&mut host);
     assert_eq!(
-        (stalled.unsent.len(), host.broker.fetch_read_bytes()),
+        (stalled.unsent.len(), host.broker.fetch_reads().bytes),
         (0, 0)
     );
 }

@@ -13,7 +13,7 @@ use crate::{
         FetchSlice, Log, LogContext, LogEvent, LogState, LookupOutcome, LookupTarget, ReadError,
         ReadForm, ReadId, ReadOutcome, ReadRequest, side_files::Failure,
     },
-    storage::{Completion, OpResult, Part},
+    storage::{Completion, FetchReads, OpResult, Part},
 };
 
 /// One read of [`Log::recheck`].
@@ -32,6 +32,13 @@ impl Log {
             return ReadOutcome::Ready(slice);
         }
         self.run_reader(cx, |reader, src| {
+            src.count(
+                &request,
+                FetchReads {
+                    bytes: 0,
+                    searches: 1,
+                },
+            );
             let id = reader.new_job();
             reader.start_fetch(src, id, request)
         });

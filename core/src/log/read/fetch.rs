@@ -100,9 +100,14 @@ impl Reader {
             generation,
             index_hint: point.and_then(|it| it.index_hint),
         };
-        let seek = match point {
-            Some(point) => Seek::At(src.walker().exact(offset, point.position)),
-            None => src.walker().seek(at, offset),
+        let newest = self.tail_index.find(offset, Offset::MAX, 0, true);
+        let seek = match (point, newest.filter(|it| it.segment == segment)) {
+            (Some(point), _) => Seek::At(src.walker().exact(offset, point.position)),
+            (None, Some(batch)) => Seek::At(Cursor {
+                is_exact: batch.base == offset,
+                ..src.walker().exact(batch.base, batch.position)
+            }),
+            (None, None) => src.walker().seek(at, offset),
         };
         match seek {
             Seek::At(cursor) => self.fetch_from(src, fetch, cursor),

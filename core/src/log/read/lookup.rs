@@ -29,6 +29,8 @@ use crate::{
 
 /// Not a capacity: it decides how many of the batches after a time index entry are compared with it.
 const CHECK_BYTES: u32 = 32 << 10;
+/// Two batches of the clients' default size, and an index interval.
+const FIRST_SCAN_BYTES: u32 = 36 << 10;
 /// The limit on the decompressed size of one batch.
 pub(crate) const RECORDS_BYTES_MAX: usize = 256 << 20;
 
@@ -272,7 +274,9 @@ impl Reader {
         mut cursor: Cursor,
         bytes_min: u32,
     ) -> Next {
-        let scan_bytes = Capacity::LookupChunkBytes.size_u32(src.planted);
+        // The indexes usually lead to within two batches of the record, so the reads start small.
+        let scan_bytes = cursor.requested.saturating_mul(2).max(FIRST_SCAN_BYTES);
+        let scan_bytes = scan_bytes.min(Capacity::LookupChunkBytes.size_u32(src.planted));
         let chunk_bytes = lookup.check.map_or(scan_bytes, |_| CHECK_BYTES);
         let Some(read) = src.data_read(lookup.segment, &mut cursor, chunk_bytes.max(bytes_min))
         else {

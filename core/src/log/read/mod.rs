@@ -37,7 +37,7 @@ pub(crate) use self::{
     tail_cache::unpin_request,
 };
 use super::{
-    LogEvent, ReadError,
+    LogEvent, ReadError, ReadRequest,
     durability::Durability,
     env::{Env, Pending},
     epoch_cache::EpochCache,
@@ -52,7 +52,7 @@ use crate::{
     id_ranges::DEAD_LETTER_READS,
     ids::Offset,
     planted::PlantedSet,
-    storage::{FileOp, OpResult, Owner, StorageFault, WriteData},
+    storage::{FetchReads, FileOp, OpResult, Owner, StorageFault, WriteData},
 };
 
 /// The reads in progress, and the caches in front of the segments.
@@ -338,11 +338,9 @@ impl Reader {
     }
 
     fn submit(&mut self, src: &mut Source<'_>, id: u64, job: Job, read: FileOp) -> Next {
-        if let (Job::Fetch(fetch, _), FileOp::Read { len, .. }) = (&job, &read)
-            && fetch.request.id.0 < DEAD_LETTER_READS
-            && src.env.owner != Owner::METADATA
-        {
-            src.env.storage.count_fetch_read(*len);
+        if let (Job::Fetch(fetch, _), FileOp::Read { len, .. }) = (&job, &read) {
+            let bytes = u64::from(*len);
+            src.count(&fetch.request, FetchReads { bytes, searches: 0 });
         }
         self.park(id, job);
         src.env.submit(read, Pending::Job(id));
@@ -381,6 +379,13 @@ impl Job {
 }
 
 impl Source<'_> {
+    /// Counts the reads of clients' fetches.
+    fn count(&mut self, request: &ReadRequest, reads: FetchReads) {
+        if request.id.0 < DEAD_LETTER_READS && self.env.owner != Owner::METADATA {
+            self.env.storage.count_fetch_reads(reads);
+        }
+    }
+
     fn walker(&self) -> Walker<'_> {
         Walker {
             segments: self.segments,

@@ -23,7 +23,7 @@ use bytes::Bytes;
 pub(crate) use self::{
     entry::Claim,
     pace::{FetchId, Pace, Reader, Readers},
-    want::{Ask, Urgency},
+    want::{BlockRequest, Urgency},
 };
 use self::{
     entry::{ABSENCE_MS, EXPECTED_MS, Entry, Need, State},
@@ -133,7 +133,7 @@ impl<T: Clone> Cache<T> {
         now: Instant,
         key: CacheKey,
         range: Range<u64>,
-        ask: Ask,
+        ask: BlockRequest,
     ) -> Result<T, Miss> {
         if ask.pace.is_prompt() {
             self.reserved_until = now.plus_millis(EXPECTED_MS);

@@ -28,7 +28,7 @@ impl Bench {
 
     /// Asks as a fetch that then waits for `WAIT_MS`.
     fn ask(&mut self, number: u64, blocks: u64, urgency: Urgency, pace: Pace) {
-        let ask = Ask::of_fetch(self.now, urgency, pace, Some(fetch(number)), None);
+        let ask = BlockRequest::of_fetch(self.now, urgency, pace, Some(fetch(number)), None);
         let _ = (self.cache).load(self.now, key(number), 0..blocks * BLOCK, ask);
         (self.cache).on_waiting(fetch(number), self.now.plus_millis(WAIT_MS));
     }

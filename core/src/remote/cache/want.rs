@@ -22,7 +22,7 @@ pub(crate) enum Urgency {
 
 /// One request for an entry.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ask {
+pub(crate) struct BlockRequest {
     pub(crate) urgency: Urgency,
     pub(crate) pace: Pace,
     pub(super) fetch: Option<FetchId>,
@@ -30,7 +30,7 @@ pub(crate) struct Ask {
     pub(super) until: Instant,
 }
 
-impl Ask {
+impl BlockRequest {
     /// A fetch without a deadline is about to respond, and its reader may be right back.
     pub(crate) fn of_fetch(
         now: Instant,
@@ -88,7 +88,7 @@ pub(super) struct Want {
     /// Its place in the order of the misses, which it keeps while its reader is away.
     pub(super) place: u64,
     /// The most that any of its current readers asks for.
-    pub(super) ask: Ask,
+    pub(super) ask: BlockRequest,
     pub(super) stage: Stage,
     /// Its reader has left without it and has come back, so it may never be there when the download arrives.
     pub(super) is_owed: bool,
@@ -97,7 +97,12 @@ pub(super) struct Want {
 }
 
 impl Want {
-    pub(super) const fn new(now: Instant, range: Range<u64>, place: u64, ask: Ask) -> Self {
+    pub(super) const fn new(
+        now: Instant,
+        range: Range<u64>,
+        place: u64,
+        ask: BlockRequest,
+    ) -> Self {
         Self {
             range,
             place,
@@ -108,12 +113,12 @@ impl Want {
         }
     }
 
-    pub(super) fn on_ask(&mut self, now: Instant, ask: Ask) {
+    pub(super) fn on_ask(&mut self, now: Instant, ask: BlockRequest) {
         if self.stage == Stage::Lost || !self.has_reader(now) {
             (self.ask, self.is_owed, self.waiting_since) = (ask, true, now);
             return;
         }
-        self.ask = Ask {
+        self.ask = BlockRequest {
             urgency: self.ask.urgency.max(ask.urgency),
             pace: self.ask.pace.min(ask.pace),
             fetch: ask.fetch,

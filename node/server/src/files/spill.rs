@@ -44,7 +44,9 @@ impl Counted {
     fn below(limit: usize, total: &Arc<AtomicUsize>, amount: usize) -> Option<Self> {
         let before = total.fetch_add(amount, Ordering::Relaxed);
         let total = Arc::clone(total);
-        Some(Self { total, amount }).filter(|_| before < limit)
+        // Dropping it takes the amount back.
+        let counted = Self { total, amount };
+        (before < limit).then_some(counted)
     }
 }
 

@@ -66,6 +66,7 @@ use log_limiter::PeerLogs;
 use memory::RequestMemory;
 pub use resources::ShardResources;
 pub use tasks::{Exit, Stop};
+use tokio::runtime::Builder;
 
 /// Receives a machine's events, for logging and the ready line.
 pub type Observer = Box<dyn FnMut(&Event)>;
@@ -83,10 +84,7 @@ pub fn serve(
     observer: Observer,
     stop: Stop,
 ) -> io::Result<Exit> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_io()
-        .enable_time()
-        .build()?;
+    let runtime = Builder::new_current_thread().enable_all().build()?;
 
     let buffers = resources.files.buffers().sibling();
     buffers.keep_at_most(limits.partial_bytes_max / 2);
@@ -97,7 +95,6 @@ pub fn serve(
         clock,
         now: clock.now(),
         machine,
-        // As much as the budget has for responses.
         spill_area: Arc::new(resources.files.spill_area(limits.partial_bytes_max / 2)),
         files: resources.files,
         limits: Limits {

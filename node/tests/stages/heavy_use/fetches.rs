@@ -14,7 +14,7 @@ use seedlog_test_support::{
     application::wait_until,
     data::now_ms,
     features::text,
-    load::{self, Amount, BACKLOG_AGE, Consumer, FetchLimits, Topic},
+    load::{self, Amount, Consumer, FetchLimits, Topic},
     raw::Connection,
 };
 
@@ -86,7 +86,6 @@ pub(crate) fn full_responses(dir: &Path, batch_bytes: usize) -> String {
         ("1 MiB: read", 1),
     ];
     let measurements = sizes.map(|(name, mebibytes)| {
-        thread::sleep(BACKLOG_AGE);
         let limits = FetchLimits {
             max_bytes: mebibytes << 20,
             ..FetchLimits::JAVA
@@ -106,7 +105,6 @@ pub(crate) fn new_replica(dir: &Path) -> String {
     const PARTITIONS: i32 = 200;
     let mut cluster = Cluster::start(dir, Setup::plain(2, PARTITIONS), None);
     let (_, written) = write_backlog(&cluster, PARTITIONS, 300_000);
-    thread::sleep(BACKLOG_AGE);
     let (mut admin, before) = (Connection::to(cluster.addresses()[0]), Reads::of(&cluster));
     let partitions = |admin: &mut Connection| {
         let metadata = admin.metadata(TOPIC, Duration::from_mins(1));

@@ -9,7 +9,7 @@ use std::{
 };
 
 use seedlog_test_support::{
-    load::{BACKLOG_AGE, Consumer, FetchLimits},
+    load::{Consumer, FetchLimits},
     s3::MockS3,
 };
 
@@ -48,11 +48,9 @@ pub(crate) fn run(dir: &Path, kind: Kind, pace: Pace) -> String {
     for (topic, end) in [CROWDED, FAST] {
         topics::fill(&cluster, topic, kind, end);
     }
-    let filled = Instant::now();
     let crowd_groups = Group::create_all(address, CROWDED.0, NEIGHBOURS_PER_KIND);
     // A group reads a topic only once.
     let mut fast_groups = Group::create_all(address, FAST.0, 2 * RUNS * PASSES_MAX);
-    thread::sleep(BACKLOG_AGE.saturating_sub(filled.elapsed()));
 
     let before = Reads::of(&cluster);
     let alone = time_fast_readers(address, &mut fast_groups);

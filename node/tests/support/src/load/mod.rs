@@ -19,7 +19,7 @@ use crate::{
     tiering::LATEST,
 };
 
-/// The broker verifies only what it has neither written nor verified in the last two seconds.
+/// Release 0.4.0, as a baseline, verifies only what it has neither written nor verified in the last two seconds.
 pub const BACKLOG_AGE: Duration = Duration::from_millis(2_100);
 
 /// A topic and its leaders. The load panics if a leader changes, because the measurement is then void.

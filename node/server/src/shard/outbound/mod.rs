@@ -1,19 +1,23 @@
 //! Queues a connection's outgoing frames, including file ranges, and writes them in order.
 
+mod downloads;
+#[cfg(test)]
+mod tests;
+
 use std::{
     collections::VecDeque,
     io::{self, IoSlice},
     mem,
     sync::Arc,
-    time::{Duration, Instant},
 };
 
 use bytes::{Buf, Bytes};
 use seedlog_core::storage::{Frame, Part, RangeError};
 use tokio::{io::Interest, net::TcpStream};
 
+use self::downloads::Downloads;
 use crate::{
-    files::{Counted, Files, OpenFile, OpenRange, SpillArea, Unavailable},
+    files::{Files, OpenFile, OpenRange, SpillArea, Unavailable},
     sys,
     tls::{RECORDS_BYTES_MAX, Tls},
 };
@@ -24,17 +28,13 @@ pub(super) struct Outbound {
     pieces: VecDeque<Piece>,
     bytes: usize,
     /// A worker brings a range into the page cache. This is the error to report if it fails.
-    warming: Option<RangeError>,
+    warming: Option<Box<RangeError>>,
     /// The next send does not rely on the runtime's knowledge that the socket is full.
     is_probing: bool,
     /// A range could not be opened. The next probe tries again.
     lacks_descriptor: bool,
-    /// Set while there may be a [`Piece::Downloaded`].
-    spill_area: Option<Arc<SpillArea>>,
-    /// What the downloads take of the spill area.
-    spilled: Vec<Counted>,
-    /// Since when downloads that found no room on the disk have waited in memory.
-    kept_since: Option<Instant>,
+    /// Set from the first [`Piece::Downloaded`] until all is sent.
+    downloads: Option<Box<Downloads>>,
 }
 
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl Outbound {
                 Part::Bytes(bytes) => Piece::Bytes(bytes),
                 Part::File(range) => Piece::Range(Box::new(files.resolve(range)?)),
                 Part::Downloaded(bytes) => {
-                    self.spill_area = Some(Arc::clone(spill_area));
+                    (self.downloads).get_or_insert_with(|| Box::new(Downloads::new(spill_area)));
                     Piece::Downloaded(bytes)
                 }
             };
@@ -107,9 +107,10 @@ impl Outbound {
     pub(super) fn append(&mut self, mut later: Self) {
         self.pieces.append(&mut later.pieces);
         self.bytes = self.bytes.saturating_add(later.bytes);
-        self.spill_area = self.spill_area.take().or(later.spill_area);
-        self.spilled.append(&mut later.spilled);
-        self.kept_since = self.kept_since.or(later.kept_since);
+        match (&mut self.downloads, later.downloads) {
+            (Some(own), Some(later)) => own.append(*later),
+            (own, later) => *own = own.take().or(later),
+        }
     }
 
     pub(super) const fn is_warming(&self) -> bool {
@@ -121,8 +122,8 @@ impl Outbound {
     }
 
     /// Ends the wait for a worker. Returns the error to report if its read has failed.
-    pub(super) const fn on_warm(&mut self) -> Option<RangeError> {
-        self.warming.take()
+    pub(super) fn on_warm(&mut self) -> Option<RangeError> {
+        self.warming.take().map(|error| *error)
     }
 
     pub(super) const fn probe(&mut self) {
@@ -133,12 +134,11 @@ impl Outbound {
     pub(super) fn flush(&mut self, stream: &TcpStream, tls: Option<&mut Tls>) -> Flushed {
         let flushed = self.send_share(stream, tls).err().unwrap_or(Flushed::All);
         match flushed {
-            Flushed::All => {
-                (self.spill_area, self.kept_since) = (None, None);
-                self.spilled.clear();
-            }
+            Flushed::All => self.downloads = None,
             Flushed::Blocked | Flushed::Cold { .. } => {
-                if let Err(error) = self.on_waiting() {
+                if let Some(downloads) = &mut self.downloads
+                    && let Err(error) = downloads.on_waiting(&mut self.pieces)
+                {
                     tracing::warn!(%error, "closed connection: its records from the object store fit neither on the disk nor in memory (seedlog.memory.budget.bytes)");
                     return Flushed::Gone(error);
                 }
@@ -295,7 +295,7 @@ impl Outbound {
     fn on_unavailable(&mut self, index: usize, reason: Unavailable) -> Flushed {
         match (reason, &self.pieces[index]) {
             (Unavailable::Cold { source, at, len }, Piece::Range(range)) => {
-                self.warming = Some(range.reader().error(None));
+                self.warming = Some(Box::new(range.reader().error(None)));
                 Flushed::Cold { source, at, len }
             }
             (Unavailable::Cold { .. }, _) => unreachable!("only a range is read"),
@@ -306,51 +306,6 @@ impl Outbound {
             (Unavailable::Lost(error), _) => Flushed::Gone(error),
             (Unavailable::Unreadable(error), _) => Flushed::Unreadable(error),
         }
-    }
-
-    /// The memory for downloads that cannot be spilled is soon full, and a paused reader must not keep it from the others.
-    fn on_waiting(&mut self) -> io::Result<()> {
-        if self
-            .kept_since
-            .is_some_and(|since| since.elapsed() > KEPT_MAX)
-        {
-            return Err(io::ErrorKind::TimedOut.into());
-        }
-        self.spill_area
-            .take()
-            .map_or(Ok(()), |area| self.spill(&area))
-    }
-
-    /// Replaces the downloaded pieces, each of which pins a whole block of the cache.
-    fn spill(&mut self, area: &SpillArea) -> io::Result<()> {
-        let downloads = Vec::from_iter(self.pieces.iter().filter_map(|piece| match piece {
-            Piece::Downloaded(bytes) => Some(bytes),
-            Piece::Bytes(_) | Piece::Range(_) => None,
-        }));
-        let bytes: usize = downloads.iter().map(|it| it.len()).sum();
-
-        let mut ranges = Vec::new().into_iter();
-        match (bytes > COPY_BYTES).then(|| area.write(&downloads)) {
-            None => {}
-            Some(Ok((written, counted))) => {
-                ranges = written.into_iter();
-                self.spilled.extend(counted);
-            }
-            Some(Err(error)) => {
-                self.spilled.push(area.keep(bytes).ok_or(error)?);
-                self.kept_since.get_or_insert_with(Instant::now);
-            }
-        }
-
-        for piece in &mut self.pieces {
-            if let Piece::Downloaded(bytes) = piece {
-                *piece = match ranges.next() {
-                    Some(range) => Piece::Range(Box::new(range)),
-                    None => Piece::Bytes(Bytes::copy_from_slice(bytes)),
-                };
-            }
-        }
-        Ok(())
     }
 }
 
@@ -402,9 +357,6 @@ const COPY_BYTES: usize = RECORDS_BYTES_MAX;
 
 /// A smaller range is copied: one call then sends it together with its neighbours.
 const SMALL_RANGE_BYTES: usize = 32 * 1024;
-
-/// The default `request.timeout.ms`, after which Kafka's clients give a response up.
-const KEPT_MAX: Duration = Duration::from_secs(30);
 
 /// How many pieces one call sends.
 const SLICES_MAX: usize = 64;

@@ -1,0 +1,66 @@
+use std::{io::Read, net::TcpListener, thread};
+
+use tokio::{runtime::Builder, sync::mpsc::unbounded_channel};
+
+use super::*;
+
+/// Sends downloads to a peer that begins to read only when the socket is full. Returns the bytes that were in memory then.
+fn send_downloads(open_max: usize, memory_bytes_max: usize) -> Result<usize, Flushed> {
+    let dir = tempfile::tempdir().unwrap();
+    let mut files = Files::open(&[dir.path().to_owned()], open_max, unbounded_channel().0).unwrap();
+    let area = Arc::new(files.spill_area(memory_bytes_max));
+    let block = Bytes::from_iter((0..=250).cycle().take(12 << 20));
+    let parts = [
+        Part::Downloaded(block.clone()),
+        Part::Bytes("head".into()),
+        Part::Downloaded(block.slice(7..)),
+    ];
+    let expected = parts.each_ref().map(|it| &it.bytes().unwrap()[..]).concat();
+
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let runtime = Builder::new_current_thread().enable_io().build().unwrap();
+    runtime.block_on(async {
+        let stream = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
+        let mut outbound = Outbound::default();
+        outbound
+            .push(Frame::Parts(parts.into()), &mut files, &area)
+            .unwrap();
+        loop {
+            match outbound.flush(&stream, None) {
+                Flushed::Share => {}
+                Flushed::Blocked => break,
+                other => return Err(other),
+            }
+        }
+        assert!(block.is_unique(), "the block is not pinned");
+        let in_memory = outbound.pieces.iter().map(|piece| match piece {
+            Piece::Bytes(bytes) | Piece::Downloaded(bytes) => bytes.len(),
+            Piece::Range(_) => 0,
+        });
+        let in_memory = in_memory.sum();
+
+        let (mut peer, mut received) = (listener.accept().unwrap().0, Vec::new());
+        let reader = thread::spawn(move || peer.read_to_end(&mut received).map(|_| received));
+        while !outbound.is_empty() {
+            stream.writable().await.unwrap();
+            outbound.flush(&stream, None);
+            outbound.on_warm();
+        }
+        drop(stream);
+        assert!(reader.join().unwrap().unwrap() == expected);
+        Ok(in_memory)
+    })
+}
+
+#[test]
+fn downloads_wait_in_a_file() {
+    assert_eq!(send_downloads(100, 0).unwrap(), 4);
+}
+
+#[test]
+fn downloads_without_a_file_wait_in_memory_up_to_its_limit() {
+    assert!(send_downloads(1, 1).unwrap() > 12 << 20);
+    assert!(matches!(send_downloads(1, 0), Err(Flushed::Gone(_))));
+}
