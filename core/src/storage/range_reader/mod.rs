@@ -16,8 +16,6 @@ mod tests;
 
 use std::{collections::VecDeque, ops::Range};
 
-use crc_fast::{CrcAlgorithm, Digest};
-
 use super::{ExpectedBatches, FileId, FileRange, Owner, StorageFault};
 use crate::{
     batch::{BatchHeader, HEADER_SIZE},
@@ -229,7 +227,7 @@ impl RangeReader {
             };
 
             let (own, later) = bytes.split_at(bytes.len().min(batch.size - batch.checked));
-            batch.crc = crc_append(batch.crc, own);
+            batch.crc = crc32c::crc32c_append(batch.crc, own);
             batch.checked += own.len();
             if batch.checked < batch.size {
                 self.partial = Some(batch);
@@ -302,11 +300,4 @@ fn prefix(buffer: &mut [u8], len_max: u64) -> &mut [u8] {
 
 fn prefix_len(len: usize, len_max: u64) -> usize {
     usize::try_from(len_max).map_or(len, |len_max| len_max.min(len))
-}
-
-/// Every byte that a consumer gets passes here. With carry-less multiplication, this crate is several times as fast as `crc32c`.
-fn crc_append(crc: u32, bytes: &[u8]) -> u32 {
-    let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!crc));
-    digest.update(bytes);
-    u32::try_from(digest.finalize()).expect("a CRC-32 has 32 bits")
 }

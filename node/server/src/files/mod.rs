@@ -52,7 +52,7 @@ pub(crate) use {
     copying::CopyThreads,
     creator::Ticket,
     descriptors::{OpenFile, descriptors_share},
-    range::{OpenRange, Unavailable},
+    range::{Cold, OpenRange, Unavailable},
     reserve::Space,
     spill::{Counted, SpillArea},
     workers::Done,

@@ -20,9 +20,9 @@ use super::{
     descriptors::{OpenFile, is_shortage},
     fault::fault,
     source::Source,
-    workers::{Job, locked},
+    workers::{Job, locked, read_at_most},
 };
-use crate::sys::fill_cached;
+use crate::{shard::Buffers, sys::fill_cached};
 
 /// One read of a verification. The buffer stays in the core's own cache.
 const VERIFIED_AT_ONCE: usize = 128 << 10;
@@ -56,16 +56,30 @@ pub(crate) struct OpenRange {
 #[derive(Debug)]
 pub(crate) enum Unavailable {
     /// A worker must bring these bytes into the page cache first.
-    Cold {
-        source: Arc<OpenFile>,
-        at: u64,
-        len: usize,
-    },
+    Cold(Cold),
     /// The process has no descriptor left. That says nothing about the file.
     NoDescriptor,
     /// The file was deleted while descriptors were short.
     Lost(io::Error),
     Unreadable(RangeError),
+}
+
+/// Bytes of a range that are not in the page cache.
+#[derive(Clone, Debug)]
+pub(crate) struct Cold {
+    source: Arc<OpenFile>,
+    at: u64,
+    len: usize,
+}
+
+impl Cold {
+    /// Reads the bytes to have them in the page cache, and to learn whether they can be read at all. Blocks.
+    pub(crate) fn warm(&self, buffers: &Buffers) -> io::Result<()> {
+        match read_at_most(buffers, &self.source, self.at, self.len)?.len() < self.len {
+            true => Err(io::ErrorKind::UnexpectedEof.into()),
+            false => Ok(()),
+        }
+    }
 }
 
 impl From<RangeError> for Unavailable {
@@ -189,7 +203,7 @@ impl OpenRange {
             };
             self.warm = start..at + len as u64;
             let source = Arc::clone(file);
-            Err(Unavailable::Cold { source, at, len })
+            Err(Unavailable::Cold(Cold { source, at, len }))
         })
     }
 
@@ -234,19 +248,8 @@ impl Files {
     }
 
     /// Has a worker bring bytes into the page cache for a connection.
-    pub(crate) fn warm(
-        &self,
-        connection: ConnectionId,
-        source: Arc<OpenFile>,
-        at: u64,
-        len: usize,
-    ) {
-        self.workers.submit([Job::Warm {
-            connection,
-            source,
-            at,
-            len,
-        }]);
+    pub(crate) fn warm(&self, connection: ConnectionId, cold: Cold) {
+        self.workers.submit([Job::Warm { connection, cold }]);
     }
 }
 

@@ -29,6 +29,7 @@ use super::{
     journal::Commit,
     pool::Pool,
     queue::Kind,
+    range::Cold,
     reclaimer::{Directory, Reclaimer},
     sync_set::SyncSet,
     tracked_paths::TrackedPath,
@@ -51,9 +52,7 @@ pub(crate) enum Job {
     /// Bring bytes that a connection is about to send into the page cache.
     Warm {
         connection: ConnectionId,
-        source: Arc<OpenFile>,
-        at: u64,
-        len: usize,
+        cold: Cold,
     },
     RemoveDir {
         id: OpId,
@@ -257,15 +256,10 @@ impl Shared {
                 let result = result.map_err(|error| fault(&error));
                 Some(Done::Storage(Completion { id, result }, Some(file)))
             }
-            Job::Warm {
-                connection,
-                source,
-                at,
-                len,
-            } => Some(Done::Warmed(
-                connection,
-                warm(&self.buffers, &source, at, len),
-            )),
+            Job::Warm { connection, cold } => {
+                let result = cold.warm(&self.buffers).map_err(|error| fault(&error));
+                Some(Done::Warmed(connection, result))
+            }
             Job::RemoveDir { id, path } => {
                 self.reclaimer
                     .remove(Directory::new(id, path, self.done.clone()));
@@ -313,15 +307,6 @@ fn fill(source: &File, at: u64, bytes: &mut [u8]) -> io::Result<usize> {
         }
     }
     Ok(filled)
-}
-
-/// Reads bytes to have them in the page cache and to learn whether they can be read at all.
-fn warm(buffers: &Buffers, source: &File, at: u64, len: usize) -> Result<(), StorageFault> {
-    let bytes = read_at_most(buffers, source, at, len).map_err(|error| fault(&error))?;
-    if bytes.len() < len {
-        return Err(fault(&io::ErrorKind::UnexpectedEof.into()));
-    }
-    Ok(())
 }
 
 /// Locks a mutex, ignoring poisoning.

@@ -416,7 +416,7 @@ impl Shard {
                 connection.again = true;
                 self.wake(id);
             }
-            Flushed::Cold { source, at, len } => self.files.warm(id, source, at, len),
+            Flushed::Cold(cold) => self.files.warm(id, cold),
             Flushed::Gone(error) => {
                 tracing::debug!(%error, connection = id.0, "connection failed");
                 self.drop_connection(id);

@@ -267,6 +267,9 @@ impl Shard {
         if needs_flush {
             self.mark_dirty(id);
         }
+        if let Some(cold) = returned.cold {
+            self.files.warm(id, cold);
+        }
         match returned.reason {
             Reason::Return => {}
             Reason::ReadFailed(error) => self.end_input(id, Some(error)),

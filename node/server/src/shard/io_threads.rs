@@ -17,6 +17,9 @@ use crate::files::CopyThreads;
 /// More threads wait for the event loop, unless they decrypt or decompress.
 const DEFAULT_THREADS_MAX: usize = 8;
 
+/// The uncached ranges that the threads' connections read at once.
+const COLD_READS_MAX: usize = 8;
+
 /// How many threads serve connections, and which connections are worth a hand-off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ThreadSettings {
@@ -191,7 +194,10 @@ fn build_runtime(threads: usize) -> io::Result<Runtime> {
     try_threads(threads + 1)?;
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(threads).thread_name("seedlog-io");
-    builder.enable_io().build()
+    builder
+        .max_blocking_threads(COLD_READS_MAX)
+        .enable_io()
+        .build()
 }
 
 /// Checks that the process may have this many more threads at once.

@@ -1,13 +1,13 @@
 //! Serves one connection on an I/O thread: reads and frames its requests, checks their batches, and sends its responses.
 //!
-//! The task handles only the usual case. At an error, the end of the stream or a range that is not cached, it returns the socket
-//! to the event loop.
+//! The task handles only the usual case. At an error or the end of the stream, it returns the socket to the event loop.
 
 use std::{
     cell::RefCell,
     future::poll_fn,
     io,
     mem::take,
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -21,7 +21,7 @@ use seedlog_core::{
 };
 use tokio::{
     sync::mpsc::{UnboundedReceiver, UnboundedSender},
-    task::yield_now,
+    task::{JoinHandle, spawn_blocking, yield_now},
 };
 
 use super::{
@@ -32,6 +32,7 @@ use super::{
     socket::{DetachedSocket, SHARE_BYTES, Socket, Trust},
     tasks::wake_after_io,
 };
+use crate::files::Cold;
 
 /// The most frames that a connection passes on before the event loop has allowed more.
 pub(super) const FRAMES_IN_TRANSIT_MAX: usize = 8;
@@ -80,6 +81,8 @@ pub(super) struct Returned {
     pub(super) socket: DetachedSocket,
     /// It may still hold responses.
     pub(super) commands: UnboundedReceiver<Command>,
+    /// A range that is not in the page cache yet.
+    pub(super) cold: Option<Cold>,
     pub(super) reason: Reason,
 }
 
@@ -157,6 +160,8 @@ struct Serving<'a> {
     /// The bytes read or checked since other tasks had their turn.
     work: usize,
     has_decompressed_last: bool,
+    /// The range that a blocking thread brings into the page cache, and whether that has succeeded.
+    warming: Option<(Cold, JoinHandle<bool>)>,
 }
 
 pub(super) async fn run(socket: DetachedSocket, mut task: Task) {
@@ -173,8 +178,10 @@ pub(super) async fn run(socket: DetachedSocket, mut task: Task) {
         reported_responses: 0,
         work: 0,
         has_decompressed_last: false,
+        warming: None,
     };
     let reason = serving.serve().await;
+    let cold = serving.warming.map(|(cold, _)| cold);
     if matches!(reason, Reason::Closed) {
         socket.close();
         return task.reporter.end(None);
@@ -183,6 +190,7 @@ pub(super) async fn run(socket: DetachedSocket, mut task: Task) {
         Ok(socket) => Outcome::Returned(Box::new(Returned {
             socket,
             commands: task.commands,
+            cold,
             reason,
         })),
         Err(error) => Outcome::Lost(error),
@@ -266,6 +274,17 @@ impl Serving<'_> {
     }
 
     fn flush(&mut self, context: &mut Context<'_>) -> Result<(), Reason> {
+        if let Some((_, read)) = &mut self.warming
+            && let Poll::Ready(is_read) = Pin::new(read).poll(context)
+        {
+            if !is_read.unwrap_or(false) {
+                // The event loop tries again, and reports the error.
+                return Err(Reason::Return);
+            }
+            self.warming = None;
+            self.socket.outbound.on_warm();
+        }
+
         let before = self.socket.outbound.bytes();
         let flushed = self.socket.flush();
         if self.socket.outbound.bytes() < before {
@@ -279,6 +298,12 @@ impl Serving<'_> {
             }
             Flushed::Blocked if !self.socket.poll_writable(context) => {}
             Flushed::Blocked | Flushed::Share => wake_after_io(context),
+            Flushed::Cold(cold) => {
+                let (range, buffers) = (cold.clone(), self.task.buffers.clone());
+                self.warming = Some((cold, spawn_blocking(move || range.warm(&buffers).is_ok())));
+                // The next poll waits for it.
+                context.waker().wake_by_ref();
+            }
             unusual => return Err(Reason::Flushed(unusual)),
         }
         Ok(())

@@ -17,7 +17,7 @@ use tokio::{io::Interest, net::TcpStream};
 
 use self::downloads::Downloads;
 use crate::{
-    files::{Files, OpenFile, OpenRange, SpillArea, Unavailable},
+    files::{Cold, Files, OpenRange, SpillArea, Unavailable},
     sys,
     tls::{RECORDS_BYTES_MAX, Tls},
 };
@@ -53,11 +53,7 @@ pub(super) enum Flushed {
     /// More can be sent, but the turn's budget is used up.
     Share,
     /// A range must be brought into the page cache first.
-    Cold {
-        source: Arc<OpenFile>,
-        at: u64,
-        len: usize,
-    },
+    Cold(Cold),
     /// The peer is gone.
     Gone(io::Error),
     /// A queued file range is unreadable or corrupt.
@@ -135,7 +131,7 @@ impl Outbound {
         let flushed = self.send_share(stream, tls).err().unwrap_or(Flushed::All);
         match flushed {
             Flushed::All => self.downloads = None,
-            Flushed::Blocked | Flushed::Cold { .. } => {
+            Flushed::Blocked | Flushed::Cold(_) => {
                 if let Some(downloads) = &mut self.downloads
                     && let Err(error) = downloads.on_waiting(&mut self.pieces)
                 {
@@ -294,11 +290,11 @@ impl Outbound {
 
     fn on_unavailable(&mut self, index: usize, reason: Unavailable) -> Flushed {
         match (reason, &self.pieces[index]) {
-            (Unavailable::Cold { source, at, len }, Piece::Range(range)) => {
+            (Unavailable::Cold(cold), Piece::Range(range)) => {
                 self.warming = Some(Box::new(range.reader().error(None)));
-                Flushed::Cold { source, at, len }
+                Flushed::Cold(cold)
             }
-            (Unavailable::Cold { .. }, _) => unreachable!("only a range is read"),
+            (Unavailable::Cold(_), _) => unreachable!("only a range is read"),
             (Unavailable::NoDescriptor, _) => {
                 self.lacks_descriptor = true;
                 Flushed::Blocked
