@@ -165,7 +165,8 @@ pub struct StorageQueue {
 /// What the core has read for Fetch and ShareFetch requests. The driver's reads of their file ranges are not included.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FetchReads {
-    /// The size of the reads, of indexes too.
+    /// The size of the reads, of indexes too. The walk from an index entry to the first wanted batch is left out: only the index
+    /// decides its length.
     pub bytes: u64,
     /// How often the batches of a partition had to be found on the disk.
     pub searches: u64,

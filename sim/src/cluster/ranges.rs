@@ -6,17 +6,20 @@ use seedlog_core::storage::{
 };
 
 use super::Cluster;
+use crate::time::SimTime;
 
 /// As on a node.
 const STEP_BYTES: usize = 64 << 10;
 
 /// The book's bound on the bytes read for each one that is delivered, in tenths.
 const READ_TENTHS_MAX: u64 = 22;
-/// The index has an entry only this often by default, so any broker reads up to this much to find a batch, however small.
+/// For each search, one block of the index and the headers after the range.
 const SEARCH_BYTES: u64 = 4 << 10;
 
-/// What fetches may have read that they have not delivered yet.
-const PENDING_BYTES: u64 = 16 << 10;
+/// What fetches may have read for clients that left before the response.
+const ABANDONED_BYTES: u64 = 16 << 10;
+/// A fetch reads for all its partitions before it delivers any, so only an excess that lasts this long counts.
+const EXCESS_MS_MAX: u64 = 5_000;
 
 /// The fetches of one process.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,6 +27,7 @@ pub(super) struct FetchCosts {
     /// By the driver. The broker counts the reads that it submits.
     read_bytes: u64,
     delivered_bytes: u64,
+    excess_since: Option<SimTime>,
 }
 
 impl Cluster {
@@ -59,6 +63,7 @@ impl Cluster {
 
     /// A response counts as delivered even if its client has left.
     pub(super) fn count_delivery(&mut self, node: usize, frame: &Frame) {
+        let now = self.now();
         let (Frame::Parts(parts), host) = (frame, &mut self.hosts[node]) else {
             return;
         };
@@ -73,7 +78,12 @@ impl Cluster {
         let FetchReads { bytes, searches } =
             host.machine.as_ref().map_or_default(|it| it.fetch_reads());
         let (read, delivered) = (costs.read_bytes + bytes, costs.delivered_bytes);
-        if read > delivered * READ_TENTHS_MAX / 10 + searches * SEARCH_BYTES + PENDING_BYTES {
+        let bound = delivered * READ_TENTHS_MAX / 10 + searches * SEARCH_BYTES + ABANDONED_BYTES;
+        costs.excess_since = costs.excess_since.or(Some(now)).filter(|_| read > bound);
+        if costs
+            .excess_since
+            .is_some_and(|since| since.plus_millis(EXCESS_MS_MAX) < now)
+        {
             let seen = format!(
                 "broker {} has read {read} bytes for {delivered}, in {searches} searches",
                 node + 1

@@ -338,7 +338,10 @@ impl Reader {
     }
 
     fn submit(&mut self, src: &mut Source<'_>, id: u64, job: Job, read: FileOp) -> Next {
-        if let (Job::Fetch(fetch, _), FileOp::Read { len, .. }) = (&job, &read) {
+        // Headers are counted once they are walked.
+        if let (Job::Fetch(fetch, stage), FileOp::Read { len, .. }) = (&job, &read)
+            && !matches!(stage, fetch::Stage::Headers(..))
+        {
             let bytes = u64::from(*len);
             src.count(&fetch.request, FetchReads { bytes, searches: 0 });
         }

@@ -62,7 +62,7 @@ pub(super) struct Plan {
     /// The walk has left out the batches up to an index entry, or may not do so.
     has_jumped: bool,
     headers: Vec<[u8; HEADER_BYTES]>,
-    /// How much of the segment was read.
+    /// How much was read from the start of `span` on.
     read_bytes: usize,
     is_corrupt: bool,
 }
@@ -209,8 +209,12 @@ impl Plan {
         self.size() > 0 || self.trailing.is_some()
     }
 
-    pub(super) const fn on_read(&mut self, bytes: usize) {
-        self.read_bytes += bytes;
+    /// Records a read at `position` that was walked. Returns its size from the range's start on: the rest was the search for that.
+    pub(super) fn on_read(&mut self, position: u32, bytes: usize) -> usize {
+        let start = self.span.map_or(u32::MAX, |span| span.position);
+        let within = bytes.saturating_sub(start.saturating_sub(position) as usize);
+        self.read_bytes += within;
+        within
     }
 
     /// Returns the size of a read that probably has the remaining headers. `next` is the offset at its start, if that is known.

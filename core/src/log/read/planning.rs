@@ -19,7 +19,7 @@ use crate::{
         scan::HEADER_LEN,
         segment::{FileKind, Indexes},
     },
-    storage::Owner,
+    storage::{FetchReads, Owner},
 };
 
 impl Reader {
@@ -179,7 +179,6 @@ impl Reader {
         bytes: &[u8],
     ) -> Next {
         let from = cursor.at;
-        plan.on_read(bytes.len());
         let end =
             (src.walker()).walk_headers(fetch.segment, &mut cursor, bytes, |facts, at, batch| {
                 self.typical_batch.add(facts);
@@ -189,6 +188,8 @@ impl Reader {
                     batch,
                 )
             });
+        let bytes = plan.on_read(from, bytes.len()) as u64;
+        src.count(&fetch.request, FetchReads { bytes, searches: 0 });
         // One header that matches confirms an index entry.
         cursor.from_index &= cursor.at == from;
 
