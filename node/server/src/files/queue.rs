@@ -175,9 +175,11 @@ mod tests {
         let file = std::fs::File::create(directory.path().join("file")).unwrap();
         Job::Warm {
             connection: seedlog_core::ids::ConnectionId(1),
-            source: crate::files::OpenFile::new(file, &std::sync::Arc::default()),
-            at: 0,
-            len: 1,
+            cold: crate::files::Cold {
+                source: crate::files::OpenFile::new(file, &std::sync::Arc::default()),
+                at: 0,
+                len: 1,
+            },
         }
     }
 

@@ -67,9 +67,9 @@ pub(crate) enum Unavailable {
 /// Bytes of a range that are not in the page cache.
 #[derive(Clone, Debug)]
 pub(crate) struct Cold {
-    source: Arc<OpenFile>,
-    at: u64,
-    len: usize,
+    pub(super) source: Arc<OpenFile>,
+    pub(super) at: u64,
+    pub(super) len: usize,
 }
 
 impl Cold {
