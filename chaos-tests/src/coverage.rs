@@ -22,6 +22,8 @@ const JOBS: &[&str] = &[
     "flush-by-time",
     "log-compacted",
     "journal-replayed",
+    "power-loss-with-unwritten",
+    "full-disk-with-unwritten",
     "scrub-completed",
     "directory-removal",
     "recovery-point-checkpoint",
@@ -45,6 +47,8 @@ const JOBS: &[&str] = &[
 
 /// Jobs that only the cluster swarm runs.
 const CLUSTER_JOBS: &[&str] = &[
+    "truncation-with-unwritten",
+    "new-leader-with-unwritten",
     "isr-shrink",
     "broker-expiry",
     "node-down",

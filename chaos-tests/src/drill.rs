@@ -252,12 +252,15 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B170, &["CommitDurable", "AckHonest"]),
     cluster(
         Planted::B171,
-        &["StrongIsr", "RecoveryOracle", "Exemptions"],
+        &["CommitDurable", "StrongIsr", "RecoveryOracle", "Exemptions"],
     ),
     cluster(
         Planted::B172,
         &["StrongIsr", "RecoveryOracle", "LogMatching", "Exemptions"],
     ),
+    single(Planted::B259, &["CommitDurable", "Exemptions"]),
+    single(Planted::B260, &["CommitDurable"]),
+    single(Planted::B261, &["CommitDurable", "Exemptions"]),
     single(Planted::B180, &["ShareDelivery"]),
     single(Planted::B181, &["ShareLock"]),
     single(Planted::B182, &["ShareAccept"]),

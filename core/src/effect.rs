@@ -5,7 +5,7 @@ use crate::{
     ids::ConnectionId,
     registry::Outcome,
     remote::StoreRequest,
-    storage::{Frame, RecordBuffer, RecordWrite, StorageOp},
+    storage::{Frame, StorageOp},
 };
 
 /// An action that the driver must perform, in order.
@@ -54,9 +54,6 @@ pub enum Effect {
     },
     /// Perform a file operation and feed its completion back.
     Storage(StorageOp),
-    /// Write a journal record whose bytes are not in one buffer yet, so that another thread can copy them. A driver without
-    /// such a thread calls [`Self::assemble`].
-    RecordWrite(RecordWrite),
     /// Send a request to the object store. [`Call::Store`](crate::broker::Call::Store) completes it.
     Store(StoreRequest),
     /// Respond to the schema registry's command with this id.
@@ -65,17 +62,4 @@ pub enum Effect {
     Event(Event),
     /// The shutdown requested by [`Call::Stop`](crate::broker::Call::Stop) is complete, or the broker had a fatal error.
     Stopped,
-}
-
-impl Effect {
-    /// Turns the write of a journal record into an ordinary [`Self::Storage`], and returns any other effect as it is. A driver
-    /// calls this on each effect that it takes, with a buffer that it keeps.
-    #[must_use]
-    #[inline]
-    pub fn assemble(self, buffer: &mut RecordBuffer) -> Self {
-        match self {
-            Self::RecordWrite(write) => Self::Storage(write.into_op(buffer)),
-            other => other,
-        }
-    }
 }

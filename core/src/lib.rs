@@ -15,18 +15,17 @@
 //! The core of a driver:
 //!
 //! ```no_run
-//! use seedlog_core::{broker::{Broker, Call, Effect}, storage::RecordBuffer, time::{Instant, Now}};
+//! use seedlog_core::{broker::{Broker, Call, Effect}, time::{Instant, Now}};
 //!
 //! fn turn(
 //!     broker: &mut Broker,
-//!     buffer: &mut RecordBuffer,
 //!     now: Now,
 //!     call: Call,
 //!     mut perform: impl FnMut(Effect),
 //! ) -> Option<Instant> {
 //!     broker.call(now, call);
 //!     while let Some(effect) = broker.poll_effect() {
-//!         perform(effect.assemble(buffer)); // its completion, if any, is a later call
+//!         perform(effect); // its completion, if any, is a later call
 //!     }
 //!     broker.deadline() // when `Call::Timeout` is due
 //! }

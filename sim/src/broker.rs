@@ -14,7 +14,7 @@ use seedlog_core::{
     remote::StoreRequest,
     replay_check::{Comparison, Perform},
     replication::{FlushPolicy, PartitionState},
-    storage::{FetchReads, RecordBuffer},
+    storage::FetchReads,
     time::{Instant, Now},
 };
 
@@ -40,7 +40,6 @@ pub fn real_brokers() -> NodeFactory {
             stalled: Vec::new(),
             ended: has_small_connections.then(BTreeMap::new),
             validator,
-            record_buffer: RecordBuffer::default(),
             store_requests: VecDeque::new(),
             now,
         })
@@ -58,7 +57,6 @@ struct RealBroker {
     /// Half of the processes prevalidate Produce requests, as a node's I/O threads do. The network delays and reorders those
     /// inputs as it does all frames.
     validator: Option<Validator>,
-    record_buffer: RecordBuffer,
     /// These follow all other effects of a step.
     store_requests: VecDeque<StoreRequest>,
     /// The time of the last call.
@@ -97,7 +95,7 @@ impl RealBroker {
                 Some(Effect::Store(request)) => self.store_requests.push_back(request),
                 Some(effect) => {
                     self.on_effect(&effect);
-                    return Some(effect.assemble(&mut self.record_buffer));
+                    return Some(effect);
                 }
                 None if let Some(connection) = self.stalled.pop() => {
                     let effect = Effect::Close { connection };

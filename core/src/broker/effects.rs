@@ -20,13 +20,9 @@ impl Broker {
 
     /// Queues the file operations of a step behind its other effects.
     pub(super) fn hand_out_storage(&mut self) {
-        while let Some(op) = self.storage.pop_unassembled() {
+        while let Some(op) = self.storage.pop() {
             self.disk.on_submitted(self.now.instant, &op);
-            self.outputs
-                .push_back(match self.storage.take_record(op.id) {
-                    Some(write) => Effect::RecordWrite(write),
-                    None => Effect::Storage(op),
-                });
+            self.outputs.push_back(Effect::Storage(op));
         }
     }
 }

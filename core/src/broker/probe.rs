@@ -146,7 +146,7 @@ fn of(partition: &Partition) -> PartitionProbe {
         is_truncating: log.state() == LogState::Opening,
         start: log.start(),
         end: log.end(),
-        written: log.written_end(),
+        written: log.stored_end(),
         flushed: log.flushed_end(),
         high_watermark: partition.high_watermark(),
         leader_epoch: partition.leader_epoch(),

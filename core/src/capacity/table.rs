@@ -53,8 +53,8 @@ capacities! {
     ResponseMemory = 64 * MIB, Size(128 * KIB);
     /// What the recoveries and truncations of all logs have read.
     ReadMemory = 32 * MIB, Size(512 * KIB);
-    /// The tail caches of all logs.
-    TailCacheMemory = 32 * MIB, Size(2 * KIB);
+    /// The tails of all logs.
+    TailMemory = 32 * MIB, Size(2 * KIB);
     /// Downloaded blocks of records.
     RemoteBlockCache = 24 * MIB, Size(128 * KIB);
     /// Downloaded indexes. One takes 256 KiB until it has arrived.
@@ -101,10 +101,6 @@ capacities! {
 
     // Reads of a log.
 
-    /// The tail cache of one log. A follower that lags further reads from disk.
-    TailCacheBytes = 4 * MIB, Size(KIB);
-    /// Only this many of the newest batches pin their requests, which may be far larger. A producer has five in flight.
-    TailCacheSharedBatches = 8, Size(1);
     /// The newest batches of a log whose positions are known.
     TailIndexBatches = 1024, Size(2);
     /// One read of batch headers. Each fetch may have one in flight, as part of the fixed cost of its connection.
@@ -141,6 +137,8 @@ capacities! {
     Flushes = 2, Size(1);
     /// Logs per sync. Submitting and completing a sync each take one turn of the event loop.
     FlushLogs = 1024, Capped(1);
+    /// Appends bypass the page cache once they are this far ahead of the rate that it takes.
+    CachedBurstBytes = 32 * MIB, Size(256);
     /// Bounds the copying for one commit of the journal. A log that does not fit is fsynced in place.
     JournalRecordBytes = 4 * MIB, Size(KIB);
     /// A checkpoint fsyncs about this much at a time, because commits wait behind it in the device.

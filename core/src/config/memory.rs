@@ -63,7 +63,8 @@ impl MemoryBudget {
     }
 
     /// Returns the share for the tail caches of all partitions.
-    pub(crate) const fn tail_caches(self) -> usize {
+    #[must_use]
+    pub const fn tails(self) -> usize {
         self.bytes / 8
     }
 }

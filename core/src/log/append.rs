@@ -1,23 +1,24 @@
-//! The append path, and its rollback after a failed write.
+//! The append path, and its rollback after a failed write or reservation.
 
 use super::{
     AppendBatch, AppendError, Appended, Log, LogContext, LogEvent, LogState,
     durability::Durability,
     env::Env,
     epochs::Epochs,
-    journaling::JournalTail,
     producers::Producers,
     read::Reader,
     scan::{BatchMetadata, HEADER_BYTES},
-    segments::{BatchWrite, Segments},
+    segment::FileKind,
+    segments::Segments,
     side_files::Failure,
+    tail::{Tail, Unconfirmed, Writing},
 };
 use crate::{
     batch::{BatchHeader, Marker},
     event::{Event, OfflineReason},
-    ids::Epoch,
+    ids::{Epoch, Offset},
     planted::Planted,
-    storage::{FaultKind, FilePath, Head, OpResult, StorageFault, WriteData},
+    storage::{FaultKind, FileOp, Head, OpResult, StorageFault, WriteData},
     time::Timestamp,
 };
 
@@ -26,7 +27,7 @@ pub(super) struct Writer<'a> {
     pub(super) env: Env<'a>,
     pub(super) segments: &'a mut Segments,
     pub(super) durability: &'a mut Durability,
-    pub(super) journal_tail: &'a mut JournalTail,
+    pub(super) tail: &'a mut Tail,
     pub(super) reader: &'a mut Reader,
     pub(super) epochs: &'a mut Epochs,
     pub(super) producers: &'a mut Producers,
@@ -39,34 +40,101 @@ impl Writer<'_> {
             .prepare_append(&mut self.env, self.producers, facts, end);
         // Compaction keeps the last batch of each epoch, so a gap belongs to the epoch of the batch after it.
         self.epochs.assign(&mut self.env, facts.epoch, end);
-        self.reader.cache_batch(facts, &data, self.env.planted);
-        self.journal_tail.push(end..facts.next(), &data);
-        let write = self.segments.append(&mut self.env, facts, data);
-        self.reader.index_batch(&self.env, facts, &write);
-        self.durability.on_append(write, facts);
+
+        let active = self.segments.last().expect("the append was prepared");
+        let (file, at) = (active.log.id.expect("it is open"), active.size.into());
+        let is_reserved = (self.tail).reserves(active.base, self.durability.written_end());
+        let op = match (is_reserved, data.clone()) {
+            (true, data) => FileOp::Reserve { file, data },
+            (false, data) => FileOp::Write { file, at, data },
+        };
+        let seq = self.env.storage.submit(self.env.owner, op).seq;
+
+        let (span, savepoint) = self.segments.append(&mut self.env, facts);
+        let append = Unconfirmed {
+            seq,
+            span,
+            previous_end: end,
+            savepoint,
+            is_reserved,
+            is_done: false,
+        };
+        self.tail.push(append, &data, self.env.planted);
+        self.durability.on_append(span.next);
     }
 
-    /// Returns the failed write and its segment's path.
-    fn undo_from(&mut self, write: usize) -> (BatchWrite, FilePath) {
-        let failed = self.durability.undo_writes(write);
-        let from = self.durability.end();
+    /// Completes the operation of the append at index `at`. Returns whether more records are readable.
+    fn confirm(&mut self, at: usize) -> bool {
+        let readable_end = self.durability.readable_end();
+        self.tail.on_done(at);
+        while let Some(append) = self.tail.pop_confirmed() {
+            let span = append.span;
+            self.durability.on_confirmed(span.next);
+            if append.is_reserved {
+                continue;
+            }
+            self.segments
+                .on_written(span.segment, span.position + span.size);
+            // The segment before this one may still lack its last batches.
+            if self.durability.written_end() == append.previous_end {
+                self.durability.on_written(span.next);
+            }
+        }
+
+        if !self.tail.uses_journal() {
+            // The policy has changed since a reservation, and acknowledgements now wait for the write.
+            let (tail, mut io) = self.writing();
+            tail.write(&mut io);
+            self.evict();
+        }
+        self.durability.readable_end() > readable_end
+    }
+
+    /// Rolls back the append at index `at` and all later ones, and returns it.
+    fn roll_back(&mut self, at: usize) -> Unconfirmed {
+        let failed = self.tail.roll_back(at);
+        let from = failed.previous_end;
+        self.durability.roll_back(from);
         self.segments
-            .discard_after(&mut self.env, self.durability, failed.segment());
-        self.reader.truncate_caches(from);
-        self.journal_tail.clear();
+            .discard_after(&mut self.env, self.durability, failed.span.segment);
+        self.reader.truncate_resume_points(from);
         // The current leader's epoch may start at the log end, and stays.
         self.epochs
             .truncate_from_end(&mut self.env, from.saturating_add(1), from);
-        let file = self.segments.undo_write(&mut self.env, &failed);
+        self.segments.roll_back(&mut self.env, &failed);
         self.producers.roll_back(from, self.env.planted);
-        (failed, file)
+        failed
+    }
+
+    /// Reports a full disk, once until an append succeeds again.
+    pub(super) fn report_disk_full(&mut self, segment: Offset) {
+        if self.durability.on_disk_full() {
+            let partition = self.env.partition.clone();
+            let file = self.env.path(segment, FileKind::Log);
+            self.env.emit(Event::DiskFull { partition, file });
+        }
+    }
+
+    /// Frees the bytes in the tail that nothing needs any more.
+    pub(super) fn evict(&mut self) {
+        (self.tail).evict(self.durability.written_end(), self.durability.flushed_end());
+    }
+
+    pub(super) fn writing(&mut self) -> (&mut Tail, Writing<'_>) {
+        let io = Writing {
+            storage: self.env.storage,
+            owner: self.env.owner,
+            segments: self.segments,
+            durability: self.durability,
+        };
+        (self.tail, io)
     }
 }
 
 impl Log {
-    /// Appends a validated batch as leader: assigns its offsets and writes it.
+    /// Appends a validated batch as leader: assigns its offsets and adds it to the tail.
     ///
-    /// The batch is written at [`LogEvent::Written`], and durable once [`Log::flushed_end`] passes it.
+    /// The batch is readable at [`LogEvent::Readable`], and durable once [`Log::flushed_end`] passes it.
     pub fn append(
         &mut self,
         cx: &mut LogContext<'_>,
@@ -147,44 +215,52 @@ impl Log {
         })
     }
 
-    pub(super) fn on_written(
+    /// Handles the write or the reservation of the unconfirmed append at index `at`.
+    pub(super) fn on_append_done(
         &mut self,
         cx: &mut LogContext<'_>,
-        write: usize,
+        at: usize,
         result: Result<OpResult, StorageFault>,
     ) -> Result<(), Failure> {
-        if let Err(fault) = result {
-            return self.undo_writes(cx, write, fault);
+        let no_space = StorageFault::new(FaultKind::NoSpace);
+        let refusal = self.tail().must_refuse(at).then_some(no_space);
+        if let Some(fault) = result.err().or(refusal) {
+            return self.fail_appends(cx, at, fault);
         }
-        let w = self.writer(cx);
-        if w.durability.on_written(w.segments, write) {
+
+        if self.writer(cx).confirm(at) {
             self.poll_producers(cx);
-            let end = self.written_end();
-            cx.events.push(LogEvent::Written { end });
+            let end = self.readable_end();
+            cx.events.push(LogEvent::Readable { end });
         }
         Ok(())
     }
 
-    /// Rolls back a failed write and all later ones, which would leave a gap. Only a full disk keeps the log online.
-    pub(super) fn undo_writes(
+    /// Rolls back a failed append and all later ones, which would leave a gap. Only a full disk keeps the log online.
+    pub(super) fn fail_appends(
         &mut self,
         cx: &mut LogContext<'_>,
-        write: usize,
+        at: usize,
         fault: StorageFault,
     ) -> Result<(), Failure> {
-        let (failed, file) = self.writer(cx).undo_from(write);
+        let failed = self.writer(cx).roll_back(at).span;
         let from = self.end();
         self.poll_producers(cx);
         cx.events.push(LogEvent::AppendFailed { from, fault });
-        if fault.kind != FaultKind::NoSpace {
-            let at = Some(u64::from(failed.position()));
-            return Err(Failure::Offline(file, at, OfflineReason::Fault(fault)));
-        }
+
         let mut w = self.writer(cx);
-        if w.durability.on_disk_full() {
-            let partition = w.env.partition.clone();
-            w.env.emit(Event::DiskFull { partition, file });
+        if fault.kind != FaultKind::NoSpace {
+            let (file, at) = (
+                w.env.path(failed.segment, FileKind::Log),
+                failed.position.into(),
+            );
+            return Err(Failure::Offline(
+                file,
+                Some(at),
+                OfflineReason::Fault(fault),
+            ));
         }
+        w.report_disk_full(failed.segment);
         Ok(())
     }
 }

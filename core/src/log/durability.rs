@@ -3,8 +3,6 @@
 //! Group commit gathers the files of many logs in one [`FlushSet`]. A record is flushed only once the directory entry of its
 //! segment is durable too, so changes to the directory are counted here as well.
 
-use std::collections::VecDeque;
-
 use super::{
     env::Env,
     epochs::Epochs,
@@ -14,9 +12,8 @@ use super::{
     memory_index::SyncedIndex,
     open_hint::OpenHint,
     producers::Producers,
-    scan::BatchMetadata,
     segment::FileKind,
-    segments::{BatchWrite, Segments},
+    segments::Segments,
     side_files::Failure,
 };
 use crate::{
@@ -25,21 +22,13 @@ use crate::{
     storage::{FaultKind, FileId, FilePath, Generation, OpResult, StorageFault, SyncTarget},
 };
 
-#[derive(Clone, Copy, Debug)]
-struct InFlight {
-    write: BatchWrite,
-    /// The log end before the append. Undoing the write also undoes an offset gap before it.
-    previous_end: Offset,
-    next: Offset,
-    is_done: bool,
-}
-
-/// The log's end offsets, its writes in flight and its flush state.
+/// The log's end offsets and its flush state.
 ///
-/// Invariant: `flushed.in_place <= flushed.end <= written_end <= end`.
+/// Invariant: `flushed.in_place` is at most `flushed.end` and `written_end`, which are at most `readable_end <= end`.
 #[derive(Debug, Default)]
 pub(super) struct Durability {
     end: Offset,
+    readable_end: Offset,
     written_end: Offset,
     flushed: Flushed,
     /// The log end at the last idleness check.
@@ -48,8 +37,6 @@ pub(super) struct Durability {
     initial_recovery_point: Offset,
     /// Until the first recovery completes, the offsets do not describe the disk.
     is_recovered: bool,
-    /// In submission order.
-    writes: VecDeque<InFlight>,
     /// The last write failed with a full disk, which is reported once.
     is_disk_full: bool,
     next_flush: u64,
@@ -77,6 +64,7 @@ impl Durability {
     pub(super) fn new(hint: &OpenHint) -> Self {
         Self {
             end: hint.log_start,
+            readable_end: hint.log_start,
             written_end: hint.log_start,
             flushed: Flushed {
                 end: hint.log_start,
@@ -85,62 +73,49 @@ impl Durability {
             },
             idle_end: hint.log_start,
             initial_recovery_point: hint.recovery_point,
-            // The first push would reserve four, which adds up over thousands of small logs.
-            writes: VecDeque::with_capacity(1),
             ..Self::default()
         }
     }
 
-    /// Advances the log end past a batch whose write was submitted.
-    pub(super) fn on_append(&mut self, write: BatchWrite, facts: &BatchMetadata) {
-        assert!(facts.base >= self.end, "a batch overlaps the log");
-        self.writes.push_back(InFlight {
-            write,
-            previous_end: self.end,
-            next: facts.next(),
-            is_done: false,
-        });
-        self.end = facts.next();
+    pub(super) fn on_append(&mut self, next: Offset) {
+        assert!(next > self.end, "a batch overlaps the log");
+        self.end = next;
     }
 
-    /// Completes the write at index `at`; returns whether the written end advanced.
-    pub(super) fn on_written(&mut self, segments: &mut Segments, at: usize) -> bool {
-        self.writes[at].is_done = true;
-        // Writes to different segments may complete out of order.
-        let advances = self.writes[0].is_done;
-        while let Some(done) = self.writes.pop_front_if(|oldest| oldest.is_done) {
-            self.written_end = done.next;
-            self.is_disk_full = false;
-            segments.on_written(&done.write);
-        }
+    pub(super) fn on_confirmed(&mut self, next: Offset) {
+        self.readable_end = next;
+        self.is_disk_full = false;
         self.assert_ordered();
-        advances
     }
 
-    /// Drops the write at index `at` and all later ones, and moves the log end back. Returns the failed write.
-    pub(super) fn undo_writes(&mut self, at: usize) -> BatchWrite {
-        let failed = self.writes[at];
-        self.writes.truncate(at);
-        self.end = failed.previous_end;
+    pub(super) fn on_written(&mut self, next: Offset) {
+        self.written_end = next;
+        self.assert_ordered();
+    }
+
+    /// Moves the log end back to before a failed append.
+    pub(super) fn roll_back(&mut self, end: Offset) {
+        self.end = end;
         self.flushed.has_undone_write = true;
         self.on_dir_changed();
         self.invalidate_flushes();
         self.assert_ordered();
-        failed.write
+    }
+
+    /// Gives up the confirmed records that cannot be written. The log goes offline, and none of them was flushed.
+    pub(super) fn forget_unwritten(&mut self) {
+        self.readable_end = self.written_end;
+        self.assert_ordered();
+    }
+
+    /// Stops to wait for writes, because the log is being truncated or deleted.
+    pub(super) const fn abandon_unwritten(&mut self) {
+        self.written_end = self.readable_end;
     }
 
     /// Returns whether this is the first such failure since a successful write.
     pub(super) const fn on_disk_full(&mut self) -> bool {
         !std::mem::replace(&mut self.is_disk_full, true)
-    }
-
-    /// Returns whether any write was in flight.
-    pub(super) fn abandon_writes(&mut self) -> bool {
-        self.writes.drain(..).len() > 0
-    }
-
-    pub(super) fn abandon_writes_below(&mut self, segment: Offset) {
-        self.writes.retain(|it| it.write.segment() >= segment);
     }
 
     /// Keeps the flushes in flight from covering records that replace truncated ones.
@@ -151,9 +126,9 @@ impl Durability {
 
     /// Lowers all offsets to `offset`. [`Self::on_recovered`] follows with the exact end, which is at least `floor`.
     pub(super) fn truncate(&mut self, offset: Offset, floor: Offset) {
-        assert!(self.writes.is_empty(), "a truncation abandons writes first");
         self.initial_recovery_point = self.initial_recovery_point.min(offset);
         self.end = self.end.min(offset);
+        self.readable_end = self.readable_end.min(offset);
         self.written_end = self.written_end.min(offset);
         self.flushed.truncate(offset, floor);
     }
@@ -167,7 +142,6 @@ impl Durability {
     }
 
     pub(super) fn on_recovered(&mut self, end: Offset) {
-        assert!(self.writes.is_empty(), "nothing is appended in recovery");
         self.set_readable_end(end);
         (self.flushed.end, self.flushed.in_place) = (end, end);
         self.flushed.truncation_floor = None;
@@ -175,7 +149,7 @@ impl Durability {
     }
 
     pub(super) const fn set_readable_end(&mut self, end: Offset) {
-        (self.end, self.written_end) = (end, end);
+        (self.end, self.readable_end, self.written_end) = (end, end, end);
     }
 
     pub(super) fn start_flush(
@@ -215,10 +189,8 @@ impl Durability {
         &mut self,
         set: &mut FlushSet,
         segments: &Segments,
-        is_held: bool,
     ) -> Option<PendingFlush> {
-        (is_held && self.flushed.in_place < self.written_end)
-            .then(|| self.add_segments(set, segments))
+        (self.flushed.in_place < self.written_end).then(|| self.add_segments(set, segments))
     }
 
     fn add_segments(&mut self, set: &mut FlushSet, segments: &Segments) -> PendingFlush {
@@ -370,17 +342,17 @@ impl Durability {
         self.is_closing = is_closing;
     }
 
-    /// Returns whether no write is in flight and the log end has not moved since the last call.
+    /// Returns whether every batch is written and the log end has not moved since the last call.
     pub(super) fn check_idle(&mut self) -> bool {
-        std::mem::replace(&mut self.idle_end, self.end) == self.end && self.writes.is_empty()
-    }
-
-    pub(super) fn shrink(&mut self) {
-        self.writes.shrink_to_fit();
+        std::mem::replace(&mut self.idle_end, self.end) == self.end && self.written_end == self.end
     }
 
     pub(super) const fn end(&self) -> Offset {
         self.end
+    }
+
+    pub(super) const fn readable_end(&self) -> Offset {
+        self.readable_end
     }
 
     pub(super) const fn written_end(&self) -> Offset {
@@ -404,23 +376,8 @@ impl Durability {
         self.truncations
     }
 
-    /// Returns the index of the write with this sequence number, which is nearly always the oldest.
-    pub(super) fn find_write(&self, seq: u64) -> Option<usize> {
-        if self.writes.front()?.write.seq() == seq {
-            return Some(0);
-        }
-        self.writes
-            .binary_search_by_key(&seq, |it| it.write.seq())
-            .ok()
-    }
-
-    /// Iterates over the segment of each write in flight, oldest first.
-    pub(super) fn write_segments(&self) -> impl ExactSizeIterator<Item = Offset> {
-        self.writes.iter().map(|it| it.write.segment())
-    }
-
     pub(super) fn needs_flush(&self, segments: &Segments) -> bool {
-        self.flushed.lacks(self.written_end)
+        self.flushed.lacks(self.readable_end)
             || segments
                 .with_memory_index()
                 .any(|(_, index)| index.unsynced() != (false, false))
@@ -487,12 +444,16 @@ impl Durability {
 
     fn assert_ordered(&self) {
         assert!(
-            self.flushed.in_place <= self.flushed.end && self.flushed.end <= self.written_end,
-            "unwritten records are flushed"
+            self.flushed.in_place <= self.flushed.end.min(self.written_end),
+            "unwritten records are fsynced"
         );
         assert!(
-            self.written_end <= self.end,
-            "a write completes past the log end"
+            self.flushed.end.max(self.written_end) <= self.readable_end,
+            "unconfirmed records are stored"
+        );
+        assert!(
+            self.readable_end <= self.end,
+            "records past the log end are readable"
         );
     }
 }

@@ -43,9 +43,9 @@ pub enum LogEvent {
         /// The topic id from `partition.metadata`, if any.
         topic_id: Option<Uuid>,
     },
-    /// Every record below `end` is in the page cache.
-    Written {
-        /// The offset below which all writes have completed.
+    /// Every record below `end` is written or has its space reserved, and will not be rolled back.
+    Readable {
+        /// The new [`Log::readable_end`](super::Log::readable_end).
         end: Offset,
     },
     /// The indexes of a rolled segment are written. The host should flush under any flush policy, because the next
@@ -162,7 +162,7 @@ impl From<crate::batch::Batch> for AppendBatch {
     }
 }
 
-/// An accepted append: its offsets are assigned and its write is submitted.
+/// An accepted append: its offsets are assigned, and its write or reservation is submitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record.
@@ -237,8 +237,8 @@ pub struct RangeOptions {
     /// Records below this offset are never truncated. The driver copies later ones, because bytes that are queued in a socket
     /// would follow a change of the file.
     pub settled: Offset,
-    /// Batches in the tail cache are returned as bytes instead.
-    pub takes_cached: bool,
+    /// A result of up to this size is returned as bytes instead, if the tail has its batches.
+    pub memory_bytes_max: u32,
     /// Empty batches are left out. If there are no others, the result is the last of them.
     pub hides_empty_batches: bool,
     /// Fills [`FetchSlice::headers`].

@@ -15,7 +15,7 @@ impl Log {
         }
         if is_live {
             w.durability.on_flushed(&mut w.env, w.segments, flush);
-            w.journal_tail.evict_below(w.durability.flushed_end());
+            w.evict();
             self.poll_close(cx);
         } else {
             w.durability.on_segments_synced(flush);
@@ -58,7 +58,7 @@ impl Log {
             .iter()
             .filter_map(|segment| segment.memory());
         if self.durability().is_closing()
-            && self.durability().write_segments().len() == 0
+            && self.written_end() == self.end()
             && !self.needs_flush()
             && self.epochs().is_idle()
             && self.producer_state().is_idle()
@@ -94,7 +94,7 @@ impl Log {
     #[must_use]
     pub(crate) fn recovery_point(&self) -> Offset {
         if self.planted().has(Planted::CHECKPOINT_BEFORE_DATA) {
-            return self.written_end();
+            return self.readable_end();
         }
         self.durability()
             .recovery_point(self.segments(), self.epochs(), self.producer_state())

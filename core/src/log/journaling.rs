@@ -1,35 +1,13 @@
 //! The log's side of the journal: the batches for its next commit, and what it still holds.
 
-use std::{collections::VecDeque, ops::Range};
+use std::ops::Range;
 
-use bytes::Bytes;
-
-use super::{Log, LogContext};
+use super::{Log, LogContext, tail::Tail};
 use crate::{
     ids::{Offset, Uuid},
+    planted::Planted,
     storage::WriteData,
 };
-
-/// Smaller batches are copied, so that they do not pin their request's buffer.
-const COPIED_BELOW: usize = 4 << 10;
-
-#[derive(Clone, Debug)]
-struct Batch {
-    /// From the log end before the append, which includes any offset gap.
-    offsets: Range<Offset>,
-    data: WriteData,
-}
-
-/// The latest batches, consecutive, that are neither durable nor in a journal commit.
-#[derive(Debug, Default)]
-pub(crate) struct JournalTail {
-    /// Zero keeps no batch.
-    bytes_max: usize,
-    batches: VecDeque<Batch>,
-    bytes: usize,
-    /// The lowest offset that a replay would write.
-    first_held: Option<Offset>,
-}
 
 /// The unflushed batches of one log, all in its active segment.
 #[derive(Debug)]
@@ -38,8 +16,8 @@ pub(crate) struct JournalEntry<'a> {
     pub(crate) directory: &'a str,
     pub(crate) segment: Offset,
     pub(crate) position: u32,
-    tail: &'a JournalTail,
-    count: usize,
+    tail: &'a Tail,
+    offsets: Range<Offset>,
     size: usize,
     truncations: u64,
 }
@@ -51,110 +29,87 @@ pub(crate) struct PendingCommit {
     pub(super) truncations: u64,
 }
 
-impl JournalTail {
-    pub(crate) const fn set_limit(&mut self, bytes_max: usize) {
-        self.bytes_max = bytes_max;
-    }
-
-    /// Keeps an appended batch. Above the limit nothing is kept, and the log is fsynced in place.
-    pub(super) fn push(&mut self, offsets: Range<Offset>, data: &WriteData) {
-        if self.bytes + data.len() > self.bytes_max {
-            return self.clear();
-        }
-        let mut data = data.clone();
-        if data.body.len() < COPIED_BELOW {
-            data.body = Bytes::copy_from_slice(&data.body);
-        }
-        self.bytes += data.len();
-        self.batches.push_back(Batch { offsets, data });
-    }
-
-    /// Drops the batches that a flush up to `end` covers.
-    pub(super) fn evict_below(&mut self, end: Offset) {
-        while let Some(batch) = self.batches.pop_front_if(|it| it.offsets.end <= end) {
-            self.bytes -= batch.data.len();
-        }
-    }
-
-    /// Drops the batches of a journal commit that is being submitted.
-    pub(crate) fn on_submitted(&mut self, commit: PendingCommit) {
-        self.evict_below(commit.end);
-    }
-
-    pub(super) fn clear(&mut self) {
-        self.batches.clear();
-        self.bytes = 0;
-    }
-
-    pub(super) fn shrink(&mut self) {
-        self.batches.shrink_to_fit();
-    }
-
-    pub(crate) const fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub(crate) const fn set_first_held(&mut self, offset: Option<Offset>) {
-        self.first_held = offset;
-    }
-
-    /// Returns the offset from which segments must not be truncated or replaced.
-    pub(super) const fn first_held(&self) -> Option<Offset> {
-        self.first_held
-    }
-}
-
 impl Log {
-    /// Returns the entry that makes every written record durable; `None` if that takes an fsync in place.
+    /// Returns the entry that makes every readable record durable; `None` if that takes an fsync in place.
     pub(crate) fn journal_entry(&self) -> Option<JournalEntry<'_>> {
-        let (topic_id, directory) = (
-            self.topic_id().filter(|_| self.is_open())?,
-            self.dir().name(),
-        );
-        let (tail, segments, durability) =
-            (self.journal_tail(), self.segments(), self.durability());
-        let (active, sealed) = segments.split_last()?;
-        let (flushed, written) = (durability.flushed_end(), durability.written_end());
-        let count = tail.batches.partition_point(|it| it.offsets.end <= written);
-        let is_complete = count > 0
-            && tail.batches[0].offsets.start == flushed
-            && tail.batches[count - 1].offsets.end == written;
-        // The indexes of a sealed segment become durable, and leave memory, only through fsyncs in place.
-        let is_sealing = sealed.last().is_some_and(|it| it.memory().is_some());
-        if !is_complete || flushed < active.base || is_sealing || !durability.lacks_only_records() {
-            return None;
-        }
-        let unwritten = (count..tail.batches.len()).map(|at| tail.batches[at].data.len());
-        let size = tail.bytes - unwritten.sum::<usize>();
-        let position = (active.written as usize).checked_sub(size);
-        Some(JournalEntry {
+        let topic_id = self.topic_id().filter(|_| self.is_open())?;
+        let (tail, durability) = (self.tail(), self.durability());
+        let active = self.segments().last()?;
+        let offsets = durability.flushed_end()..durability.readable_end();
+        let (position, size) = self.unflushed_bytes()?;
+
+        let needs_fsync = offsets.start < active.base || !self.lacks_only_records();
+        (size <= tail.journal_bytes_max() && !needs_fsync).then(|| JournalEntry {
             topic_id,
-            directory,
+            directory: self.dir().name(),
             segment: active.base,
-            position: position
-                .and_then(|position| position.try_into().ok())
-                .expect("the batches end the written part of the active segment"),
+            position,
             tail,
-            count,
+            offsets,
             size,
             truncations: durability.truncations(),
         })
     }
 
+    /// Returns whether every readable record is durable, and nothing else waits for an fsync either.
+    pub(crate) fn needs_no_commit(&self) -> bool {
+        self.is_open() && self.flushed_end() == self.readable_end() && self.lacks_only_records()
+    }
+
+    fn lacks_only_records(&self) -> bool {
+        // The indexes of a sealed segment become durable, and leave memory, only through fsyncs in place.
+        let sealed = self.segments().iter().nth_back(1);
+        sealed.is_none_or(|it| it.memory().is_none()) && self.durability().lacks_only_records()
+    }
+
+    /// Returns whether the log may have an entry once the journal's commit in flight, which may have one already, has ended.
+    pub(crate) fn may_use_journal(&self) -> bool {
+        (self.unflushed_bytes())
+            .is_some_and(|(_, size)| size <= 2 * self.tail().journal_bytes_max())
+    }
+
+    /// Returns the position and the size of the readable records that are not flushed, if one segment and the tail have them all.
+    fn unflushed_bytes(&self) -> Option<(u32, usize)> {
+        let mut batches = self
+            .tail()
+            .batches_in(self.flushed_end()..self.readable_end());
+        let first = batches.next()?;
+        let last = batches.next_back().unwrap_or(first).span;
+        (first.previous_end == self.flushed_end() && first.span.segment == last.segment).then(
+            || {
+                let size = last.position + last.size - first.span.position;
+                (first.span.position, size as usize)
+            },
+        )
+    }
+
+    /// Notes that the next record has the log's entry. Its requests are answered before its batches are written.
+    pub(crate) fn on_journal_entry_taken(&mut self, first_held: Offset) {
+        let unwritten = self.stored_end()..self.readable_end();
+        self.tail_mut().unpin(unwritten);
+        self.tail_mut().set_first_held(Some(first_held));
+    }
+
     pub(crate) fn on_journal_committed(&mut self, cx: &mut LogContext<'_>, commit: PendingCommit) {
         if self.is_open() {
-            self.writer(cx).durability.on_journaled(commit);
+            let mut w = self.writer(cx);
+            w.durability.on_journaled(commit);
+            w.evict();
         }
     }
 
     /// Returns whether the records below `offset` are durable without the journal.
     pub(crate) fn is_synced_below(&self, offset: Offset) -> bool {
-        self.durability().synced_end() >= offset.min(self.written_end())
+        let end = match self.planted().has(Planted::CHECKPOINT_SKIPS_UNWRITTEN) {
+            true => self.written_end(),
+            false => self.readable_end(),
+        };
+        self.durability().synced_end() >= offset.min(end)
     }
 
     /// Returns whether the journal holds a sealed segment of a compacted log, which keeps the cleaner from it.
     pub(crate) fn journal_delays_compaction(&self) -> bool {
-        let held = self.journal_tail().first_held().zip(self.segments().last());
+        let held = self.tail().first_held().zip(self.segments().last());
         self.config().cleanup_policy.compact
             && held.is_some_and(|(offset, active)| offset < active.base)
     }
@@ -162,20 +117,20 @@ impl Log {
 
 impl JournalEntry<'_> {
     pub(crate) fn offsets(&self) -> Range<Offset> {
-        self.tail.batches[0].offsets.start..self.tail.batches[self.count - 1].offsets.end
+        self.offsets.clone()
     }
 
     pub(crate) fn batches(&self) -> impl Iterator<Item = &WriteData> {
-        (0..self.count).map(|at| &self.tail.batches[at].data)
+        self.tail.batches_in(self.offsets()).map(|it| &it.data)
     }
 
     pub(crate) const fn size(&self) -> usize {
         self.size
     }
 
-    pub(crate) fn pending(&self) -> PendingCommit {
+    pub(crate) const fn pending(&self) -> PendingCommit {
         PendingCommit {
-            end: self.offsets().end,
+            end: self.offsets.end,
             truncations: self.truncations,
         }
     }
@@ -202,17 +157,15 @@ mod tests {
         };
         let mut journal = Journal::new(Owner(0), config);
         for offsets in [0..2, 2..5] {
-            let mut tail = JournalTail::default();
-            tail.set_limit(100);
-            tail.push(offsets, &WriteData::from_body(Bytes::from_static(b"batch")));
+            let tail = Tail::default();
             let entry = JournalEntry {
                 topic_id: Uuid([1; 16]),
                 directory: "t-0",
                 segment: 0,
                 position: 0,
                 tail: &tail,
-                count: 1,
-                size: tail.bytes,
+                offsets,
+                size: 0,
                 truncations: 0,
             };
             journal.add("t-0", &entry);

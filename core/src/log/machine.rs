@@ -11,7 +11,6 @@ use super::{
     epochs::Epochs,
     event::{LogContext, LogEvent, ReadError},
     flush_set::{FlushSet, PendingFlush},
-    journaling::JournalTail,
     open_hint::OpenHint,
     probe::LogState,
     producers::Producers,
@@ -19,6 +18,7 @@ use super::{
     recovery::{Progress, Recovery},
     segments::{Segments, Unlink},
     side_files::{Failure, Io, SideFiles},
+    tail::{Tail, Writing},
     write_times::WriteTimes,
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
     event::{Event, OfflineReason},
     ids::{Epoch, Offset, TopicPartition, Uuid},
     planted::PlantedSet,
-    storage::{Completion, FaultKind, FilePath, OpResult, Owner, StorageFault},
+    storage::{Completion, FaultKind, FilePath, OpResult, Owner, StorageFault, StorageQueue},
 };
 
 /// The lifecycle state; the [module documentation](super) lists the transitions.
@@ -58,7 +58,7 @@ pub struct Log {
     pending: PendingOps,
     segments: Segments,
     durability: Durability,
-    journal_tail: JournalTail,
+    tail: Tail,
     reader: Reader,
     epochs: Epochs,
     producers: Producers,
@@ -90,7 +90,7 @@ impl Log {
             pending: PendingOps::default(),
             segments: Segments::new(hint.log_start),
             durability: Durability::new(&hint),
-            journal_tail: JournalTail::default(),
+            tail: Tail::default(),
             reader: Reader::default(),
             epochs: Epochs::default(),
             producers: Producers::default(),
@@ -118,8 +118,10 @@ impl Log {
     /// Handles the completion of one of this log's operations.
     pub fn on_completion(&mut self, cx: &mut LogContext<'_>, completion: Completion) {
         let id = completion.id;
-        let result = if let Some(write) = self.durability.find_write(id.seq) {
-            self.on_written(cx, write, completion.result)
+        let result = if let Some(append) = self.tail.find_unconfirmed(id.seq) {
+            self.on_append_done(cx, append, completion.result)
+        } else if self.tail.awaits_write(id.seq) {
+            self.on_tail_written(cx, completion.result)
         } else if self.producers.awaits(id) || self.write_times.awaits(id) {
             self.on_side_file(cx, completion)
         } else if self.cleaner.awaits(id) {
@@ -162,8 +164,8 @@ impl Log {
                 let failed = w
                     .segments
                     .on_opened(&w.env, w.durability, file, create, result)?;
-                if let Some((write, fault)) = failed {
-                    self.undo_writes(cx, write, fault)?;
+                if let Some((fault, append)) = failed.zip(w.tail.first_unconfirmed_in(segment)) {
+                    self.fail_appends(cx, append, fault)?;
                 }
             }
             Pending::IndexWrite(write) => w.segments.on_index_written(&mut w.env, write, result)?,
@@ -245,22 +247,21 @@ impl Log {
         self.go_offline(cx, Failure::Fault(self.dir().clone(), fault));
     }
 
-    /// Fails pending appends and reads, and abandons the operations in flight.
+    /// Fails pending appends and reads, and abandons the operations in flight. Confirmed batches are still written.
     pub(super) fn go_offline(&mut self, cx: &mut LogContext<'_>, failure: Failure) {
         let (file, at, reason) = failure.report(cx.events);
         if matches!(self.state, State::Offline | State::Deleted) {
             return;
         }
         self.state = State::Offline;
-        self.journal_tail.clear();
         self.pending.abandon_all();
         self.abandon_side_files(cx);
-        if self.durability.abandon_writes() {
+        if self.tail.roll_back_all() {
             let fault = match reason {
                 OfflineReason::Fault(fault) => fault,
                 OfflineReason::Corrupt | OfflineReason::Missing => StorageFault::new(FaultKind::Io),
             };
-            let from = self.written_end();
+            let from = self.readable_end();
             cx.events.push(LogEvent::AppendFailed { from, fault });
         }
         self.reader.fail_jobs(cx.events, ReadError::Offline);
@@ -287,16 +288,24 @@ impl Log {
         self.writer(cx).unlink(unlink, metadata_file);
     }
 
-    /// Adds the files that must be fsynced for every written record to be durable; `None` if there are none.
+    /// Adds the files that must be fsynced for every readable record to be durable. Returns `None` if there are none, or if batches
+    /// must be written first: then call this again once [`Log::is_flush_due`].
     ///
     /// Pass the result to [`Log::flush_done`] once the whole set is fsynced. If that fails, call [`Log::fail`].
-    pub(crate) fn flush_set(&mut self, set: &mut FlushSet) -> Option<PendingFlush> {
-        if matches!(self.state, State::Offline) {
+    pub(crate) fn flush_set(
+        &mut self,
+        storage: &mut StorageQueue,
+        set: &mut FlushSet,
+    ) -> Option<PendingFlush> {
+        let (tail, mut io) = self.writing(storage);
+        if !tail.prepare_flush(&mut io) {
+            return None;
+        }
+
+        if self.is_offline() {
             // The journal cannot retire its records before they are durable here.
-            let is_held = self.journal_tail.first_held().is_some();
-            return self
-                .durability
-                .start_segment_flush(set, &self.segments, is_held);
+            self.tail.first_held()?;
+            return self.durability.start_segment_flush(set, &self.segments);
         }
         let dir = &self.identity.dir;
         (self.is_open() && self.needs_flush()).then(|| {
@@ -305,20 +314,16 @@ impl Log {
         })
     }
 
-    /// Enables or disables the tail cache, from which followers fetch uncommitted batches.
+    /// Sets whether the tail keeps the uncommitted batches, for followers.
     pub(crate) fn keep_unsettled(&mut self, is_wanted: bool) {
-        self.reader.enable_tail_cache(is_wanted);
-    }
-
-    /// Frees the batches in memory. Followers then read them from disk, and they are fsynced in place.
-    pub(crate) fn drop_tail_cache(&mut self) {
-        self.journal_tail.clear();
-        self.reader.drop_tail_cache();
+        self.tail.serve_followers(is_wanted);
+        self.tail.evict(self.written_end(), self.flushed_end());
     }
 
     /// Records that the log will never be truncated below `offset`.
     pub(crate) fn settle_below(&mut self, offset: Offset) {
-        self.reader.on_high_watermark(offset);
+        self.tail.on_high_watermark(offset);
+        self.tail.evict(self.written_end(), self.flushed_end());
         self.producers.on_high_watermark(offset);
     }
 
@@ -330,9 +335,7 @@ impl Log {
     /// Frees caches and queues if nothing was appended since the last call. Reads then use the index, as after a restart.
     pub(crate) fn shrink_if_idle(&mut self) {
         if self.durability.check_idle() && self.is_open() {
-            self.durability.shrink();
-            self.journal_tail.shrink();
-            self.reader.shrink();
+            self.tail.shrink();
             self.producers.shrink();
         }
     }
@@ -368,7 +371,7 @@ impl Log {
             },
             segments: &mut self.segments,
             durability: &mut self.durability,
-            journal_tail: &mut self.journal_tail,
+            tail: &mut self.tail,
             reader: &mut self.reader,
             epochs: &mut self.epochs,
             producers: &mut self.producers,
@@ -377,6 +380,19 @@ impl Log {
             State::Opening(recovery) => (Some(recovery), writer),
             _ => (None, writer),
         }
+    }
+
+    pub(super) const fn writing<'a>(
+        &'a mut self,
+        storage: &'a mut StorageQueue,
+    ) -> (&'a mut Tail, Writing<'a>) {
+        let io = Writing {
+            storage,
+            owner: self.identity.owner,
+            segments: &self.segments,
+            durability: &self.durability,
+        };
+        (&mut self.tail, io)
     }
 
     /// Borrows the components that manage their own files.
@@ -466,12 +482,12 @@ impl Log {
         &self.durability
     }
 
-    pub(crate) const fn journal_tail(&self) -> &JournalTail {
-        &self.journal_tail
+    pub(crate) const fn tail(&self) -> &Tail {
+        &self.tail
     }
 
-    pub(crate) const fn journal_tail_mut(&mut self) -> &mut JournalTail {
-        &mut self.journal_tail
+    pub(crate) const fn tail_mut(&mut self) -> &mut Tail {
+        &mut self.tail
     }
 
     pub(super) const fn reader(&self) -> &Reader {

@@ -10,15 +10,15 @@
 //! | offline | nothing | deleted, by [`Log::delete`] |
 //! | deleted | nothing; [`LogEvent::Deleted`] follows once the directory is removed | |
 //!
-//! [`Log::end`] is assigned, [`Log::written_end`] is in the page cache without gaps, and [`Log::flushed_end`] is durable. Only a
-//! truncation or a failed write lowers them.
+//! [`Log::end`] is assigned, [`Log::readable_end`] is confirmed, [`Log::written_end`] is in the segments, and [`Log::flushed_end`] is
+//! durable. Only a truncation or a failed append lowers them. Start reading in `tail`, which explains how they move.
 //!
 //! | component | owns |
 //! | --- | --- |
 //! | `Segments` | the segment list and log start offset; rolls, index files, swaps, deletion |
-//! | `Durability` | the three end offsets, writes in flight, flush state |
-//! | `JournalTail` | the batches for the next journal commit, and the offsets that the journal holds |
-//! | `Reader` | fetch, lookup, rebuild and scrub jobs; the tail index and tail cache |
+//! | `Durability` | the four end offsets, flush state |
+//! | `Tail` | the newest batches, for the journal, followers, consumers and the segment writer |
+//! | `Reader` | fetch, lookup, rebuild and scrub jobs |
 //! | `Epochs` | the leader epoch cache and its checkpoint |
 //! | `Recovery` | the steps of opening and truncating |
 //! | `Producers`, `WriteTimes`, `Cleaner` | their own state and files |
@@ -66,6 +66,7 @@ mod scan;
 mod segment;
 mod segments;
 mod side_files;
+mod tail;
 pub(crate) mod tiering;
 mod time_index;
 mod truncate;
@@ -92,7 +93,8 @@ pub use probe::{LogProbe, LogState};
 #[cfg(test)]
 pub(crate) use producers::tests::sequenced_batch;
 pub(crate) use producers::{AbortedTxn, SequenceError, Sequenced};
-pub(crate) use read::{RECORDS_BYTES_MAX, ScrubStep, unpin_request};
+pub(crate) use read::{RECORDS_BYTES_MAX, ScrubStep};
 pub use scan::HEADER_BYTES;
 pub(crate) use segment::{is_log_file, segment_base, segment_name};
 pub use segments::set_aside_name;
+pub(crate) use tail::{TailPolicy, TailUsage, unpin_request};

@@ -72,10 +72,22 @@ impl Log {
         self.durability().end()
     }
 
-    /// Returns the offset below which every record is in the page cache.
+    /// Returns the offset below which every record can be read, and will not be rolled back.
+    #[must_use]
+    pub const fn readable_end(&self) -> Offset {
+        self.durability().readable_end()
+    }
+
+    /// Returns the offset below which every record is in its segment, though perhaps only in the page cache.
     #[must_use]
     pub const fn written_end(&self) -> Offset {
         self.durability().written_end()
+    }
+
+    /// Returns the offset below which every record survives the process: in its segment or in the journal.
+    #[must_use]
+    pub fn stored_end(&self) -> Offset {
+        self.written_end().max(self.flushed_end())
     }
 
     /// Returns the offset below which every record is durable, with its segment's directory entry.
@@ -100,10 +112,6 @@ impl Log {
     /// Returns the idempotent producers as of the log end.
     pub(crate) const fn producers(&self) -> &ProducerTable {
         self.producer_state().table()
-    }
-
-    pub(crate) const fn tail_cache_bytes(&self) -> usize {
-        self.reader().tail_cache_bytes() + self.journal_tail().bytes()
     }
 
     /// Returns whether `offset` lies in an earlier segment than `limit`. A read ends with its segment, so it cannot grow any more.

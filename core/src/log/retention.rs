@@ -23,7 +23,7 @@ impl Log {
     /// Advances the log start to `offset` and deletes the segments below it. The caller has checked the high watermark and
     /// made the new start durable.
     pub fn delete_before(&mut self, cx: &mut LogContext<'_>, offset: Offset, reason: StartReason) {
-        if !self.is_open() || offset <= self.start() || offset > self.written_end() {
+        if !self.is_open() || offset <= self.start() || offset > self.readable_end() {
             return;
         }
         let mut w = self.writer(cx);
@@ -95,7 +95,13 @@ impl Log {
             .segments
             .delete_below_start(&mut w.env, w.durability, w.producers)
         {
-            w.reader.on_segments_deleted(w.segments[0].base);
+            let first = w.segments[0].base;
+            w.reader.on_segments_deleted(first);
+            // Records that only the journal had are deleted without ever being written.
+            w.tail.forget_below(first);
+            let written_end = first.clamp(w.durability.written_end(), w.durability.readable_end());
+            w.tail.advance_written(w.durability, written_end);
+            self.continue_writing(cx);
             self.poll_producers(cx);
             let mut w = self.writer(cx);
             w.segments
@@ -239,7 +245,7 @@ impl Log {
 
     fn advance_start(&mut self, cx: &mut LogContext<'_>, start: Offset, reason: StartReason) {
         debug_assert!(
-            start <= self.written_end(),
+            start <= self.readable_end(),
             "a truncation cancels a pending log start offset"
         );
         let mut w = self.writer(cx);

@@ -120,7 +120,7 @@ pub(super) struct Segment {
     pub(super) time_index: Handle,
     /// Bytes assigned to batches.
     pub(super) size: u32,
-    /// Bytes known to be in the page cache, without gaps.
+    /// Bytes known to be in the file, without gaps.
     pub(super) written: u32,
 
     /// Wall time of creation, or of opening.

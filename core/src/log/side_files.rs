@@ -128,9 +128,9 @@ impl Log {
         // A replay opens segments by name.
         let must_wait = self.producer_state().is_loading() && self.is_swapping();
         if self.producer_state().is_used() && !self.is_offline() && !must_wait {
-            let written_end = self.written_end();
+            let readable_end = self.readable_end();
             let mut side = self.side_files(cx);
-            side.producers.poll(&mut side.io, written_end);
+            side.producers.poll(&mut side.io, readable_end);
             let mut w = self.writer(cx);
             w.segments
                 .resume_deletions(&mut w.env, w.durability, w.producers);

@@ -26,7 +26,7 @@ impl Log {
             return cx.events.push(LogEvent::Truncated { end });
         }
         w.epochs.cancel_start(&mut w.env, end);
-        let oldest_write = w.oldest_unsettled_write();
+        let oldest_write = w.write_for_truncation();
         let floor = self.end_after_truncation(offset, true);
         self.cancel_work(cx, offset);
         let mut w = self.writer(cx);
@@ -48,7 +48,8 @@ impl Log {
         w.durability.invalidate_flushes();
         w.durability.truncate_fully(w.segments.start(), offset);
         w.segments.discard_all(&mut w.env, w.durability, offset);
-        w.reader.clear_caches();
+        w.reader.clear_resume_points();
+        w.tail.truncate(Offset::MIN);
         w.epochs.clear(&mut w.env, offset);
         w.segments
             .expedite_deletions(&mut w.env, w.durability, w.producers);
@@ -67,10 +68,10 @@ impl Log {
 impl Writer<'_> {
     /// Abandons all work, and renames the directory.
     pub(super) fn unlink(&mut self, unlink: Unlink, metadata_file: Option<FileId>) {
-        self.durability.abandon_writes();
         self.reader.cancel(self.env.events, ReadError::Offline);
-        self.reader.clear_caches();
-        self.journal_tail.clear();
+        self.reader.clear_resume_points();
+        self.tail.truncate(Offset::MIN);
+        self.durability.abandon_unwritten();
         // An unlinked file holds its disk space until it is closed.
         let files = self
             .durability
@@ -80,28 +81,31 @@ impl Writer<'_> {
             .delete_dir(&mut self.env, unlink, files.chain(metadata_file));
     }
 
-    /// Returns an offset in the first segment that may have a write in flight, or a failed one whose truncation is not durable.
-    fn oldest_unsettled_write(&self) -> Option<Offset> {
+    /// Submits what is not written. Returns an offset in the first segment that may have a write in flight, or a failed one whose
+    /// truncation is not durable.
+    fn write_for_truncation(&mut self) -> Option<Offset> {
+        let (tail, mut io) = self.writing();
+        let oldest_write = tail.write_for_truncation(&mut io);
         if self.durability.has_undone_write() {
             // The failed write's segment may end exactly at the fsynced offset.
             return Some((self.durability.synced_end() - 1).max(self.segments.first()?.base));
         }
-        self.durability.write_segments().next()
+        oldest_write
     }
 
     fn cancel_from(&mut self, offset: Offset) {
         assert!(
-            self.journal_tail.first_held().is_none()
+            self.tail.first_held().is_none()
                 || self
                     .env
                     .planted
                     .has(Planted::JOURNAL_REPLAYED_OVER_TRUNCATION),
             "a replay of the journal would undo the truncation"
         );
-        self.journal_tail.clear();
-        // Operations on one file are ordered, so the truncation runs after these writes.
-        self.durability.abandon_writes();
-        self.reader.truncate_caches(offset);
+        // Operations on one file are ordered, so the truncation runs after the writes in flight.
+        self.tail.truncate(offset);
+        self.durability.abandon_unwritten();
+        self.reader.truncate_resume_points(offset);
         self.reader.truncate_scrub(offset);
         self.reader.cancel(self.env.events, ReadError::NotOpen);
     }

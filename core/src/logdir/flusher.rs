@@ -62,11 +62,11 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
 
     /// Submits a sync of the dirty logs, as far as the limits allow.
     ///
-    /// `collect` adds a log's files and directories to the set and returns its token, or `None` if it needs no sync.
+    /// `collect` adds a log's files and directories to the set and returns its token, or `None` if it needs no sync now.
     pub(crate) fn submit(
         &mut self,
         storage: &mut StorageQueue,
-        mut collect: impl FnMut(K, &mut FlushSet) -> Option<M>,
+        mut collect: impl FnMut(K, &mut StorageQueue, &mut FlushSet) -> Option<M>,
     ) {
         if self.ready.is_empty() || Capacity::Flushes.is_full(self.planted, self.in_flight.len()) {
             return;
@@ -78,7 +78,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
             && let Some(log) = self.ready.pop_front()
         {
             self.dirty.remove(&log);
-            tokens.extend(collect(log, &mut set).map(|token| (log, token)));
+            tokens.extend(collect(log, storage, &mut set).map(|token| (log, token)));
         }
         if tokens.is_empty() {
             return;
@@ -120,7 +120,7 @@ mod tests {
         flusher.mark_dirty(1_u32);
         flusher.mark_dirty(2);
         flusher.mark_dirty(2);
-        flusher.submit(&mut storage, |_, set| {
+        flusher.submit(&mut storage, |_, _, set| {
             set.dirs.push(FilePath::root(LogDirId(0)));
             Some(())
         });
@@ -141,13 +141,13 @@ mod tests {
         let mut flusher = Flusher::new(Owner(4));
         for log in 0..3_u32 {
             flusher.mark_dirty(log);
-            flusher.submit(&mut storage, |_, _| Some(()));
+            flusher.submit(&mut storage, |_, _, _| Some(()));
         }
         let first = storage.pop().unwrap();
         assert!(storage.pop().is_some());
         assert!(storage.pop().is_none());
         flusher.on_completion(first.id);
-        flusher.submit(&mut storage, |_, _| Some(()));
+        flusher.submit(&mut storage, |_, _, _| Some(()));
         assert!(storage.pop().is_some());
     }
 
@@ -158,7 +158,7 @@ mod tests {
         let mut flusher = Flusher::new(Owner(4));
         let mut round = || {
             (0..=LOGS_MAX).for_each(|log| flusher.mark_dirty(log));
-            flusher.submit(&mut storage, |_, _| Some(()));
+            flusher.submit(&mut storage, |_, _, _| Some(()));
             flusher.on_completion(storage.pop().unwrap().id).unwrap()
         };
         assert_eq!(round().len(), LOGS_MAX);
@@ -170,17 +170,17 @@ mod tests {
         let mut storage = StorageQueue::default();
         let mut flusher = Flusher::new(Owner(4));
         flusher.mark_dirty(1_u32);
-        flusher.submit(&mut storage, |_, _| Some(()));
+        flusher.submit(&mut storage, |_, _, _| Some(()));
         let first = storage.pop().unwrap();
         flusher.mark_dirty(1);
         flusher.mark_dirty(2);
-        flusher.submit(&mut storage, |_, _| Some(()));
+        flusher.submit(&mut storage, |_, _, _| Some(()));
         let second = storage.pop().unwrap();
         assert_eq!(flusher.on_completion(second.id), Some(vec![(2, ())]));
-        flusher.submit(&mut storage, |_, _| Some(()));
+        flusher.submit(&mut storage, |_, _, _| Some(()));
         assert!(storage.is_empty(), "its first sync still runs");
         flusher.on_completion(first.id);
-        flusher.submit(&mut storage, |_, _| Some(()));
+        flusher.submit(&mut storage, |_, _, _| Some(()));
         let third = storage.pop().unwrap();
         assert_eq!(flusher.on_completion(third.id), Some(vec![(1, ())]));
         assert!(flusher.is_idle());

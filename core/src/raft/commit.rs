@@ -73,7 +73,7 @@ impl Raft {
             return;
         }
         let durable_end = if cx.planted.has(Planted::ACK_BEFORE_FSYNC) {
-            self.log.written_end()
+            self.log.readable_end()
         } else {
             self.log.flushed_end()
         };

@@ -40,7 +40,7 @@ impl Raft {
     /// Returns whether the whole log and the epoch are durable, which a Fetch request guarantees to the leader.
     pub(super) fn is_durable_for_fetch(&self, cx: &RaftContext<'_>) -> bool {
         let durable_end = if cx.planted.has(Planted::ACK_BEFORE_FSYNC) {
-            self.log.written_end()
+            self.log.readable_end()
         } else {
             self.log.flushed_end()
         };
@@ -248,7 +248,7 @@ impl Raft {
 pub(super) fn gather(parts: Vec<Part>) -> Bytes {
     let mut parts = parts.into_iter().filter_map(|part| match part {
         Part::Bytes(bytes) => Some(bytes),
-        Part::File(_) | Part::Downloaded(_) => None,
+        Part::File(_) | Part::Cached(_) => None,
     });
     let Some(first) = parts.next() else {
         return Bytes::new();

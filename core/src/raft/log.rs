@@ -141,8 +141,8 @@ impl MetadataLog {
         self.log.end()
     }
 
-    pub(super) const fn written_end(&self) -> Offset {
-        self.log.written_end()
+    pub(super) const fn readable_end(&self) -> Offset {
+        self.log.readable_end()
     }
 
     pub(super) const fn flushed_end(&self) -> Offset {
@@ -347,11 +347,11 @@ impl MetadataLog {
     pub(super) fn flush(&mut self, cx: &mut RaftContext<'_>) {
         // A truncation may have removed the awaited entries.
         let flush_from = self.flush_from.min(self.log.end());
-        if self.flush.is_some() || self.log.written_end() < flush_from {
+        if self.flush.is_some() || self.log.readable_end() < flush_from {
             return;
         }
         let mut set = FlushSet::default();
-        if let Some(pending) = self.log.flush_set(&mut set) {
+        if let Some(pending) = self.log.flush_set(cx.storage, &mut set) {
             self.checkpoint.join(&mut set.files, &mut set.dirs);
             let op = cx.storage.submit(self.owner, set.into_op());
             self.flush = Some((op, pending));

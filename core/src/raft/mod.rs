@@ -369,7 +369,7 @@ impl Raft {
 
     fn on_log_event(&mut self, cx: &mut RaftContext<'_>, event: LogEvent) -> Result<(), RaftError> {
         match event {
-            LogEvent::Written { .. } => {
+            LogEvent::Readable { .. } => {
                 self.log.flush(cx);
                 self.update_leader_progress(cx);
                 self.retry_delayed_fetches(cx);

@@ -149,7 +149,7 @@ impl Raft {
     /// Responds if there are new records or a higher high watermark, and otherwise delays the fetch.
     fn serve(&mut self, cx: &mut RaftContext<'_>, fetch: DelayedFetch) {
         let request = &fetch.request;
-        if self.log.written_end() > request.fetch.end {
+        if self.log.readable_end() > request.fetch.end {
             let max_bytes = response_bytes(cx, request.max_bytes);
             let (id, outcome) = self.log.begin_read(cx, request.fetch.end, max_bytes);
             match outcome {
@@ -237,7 +237,7 @@ impl Raft {
     ) {
         let (error, outcome) = match result {
             Ok(slice) => {
-                if slice.next_offset < self.log.written_end() {
+                if slice.next_offset < self.log.readable_end() {
                     Capacity::MetadataFetchBytes.mark_if_batches_fill(cx.planted, slice.size);
                 }
                 (ErrorCode::None, FetchOutcome::Records(slice.parts))

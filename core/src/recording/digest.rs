@@ -7,7 +7,7 @@ use twox_hash::XxHash64;
 use crate::{
     broker::Effect,
     remote::{StoreOp, StoreRequest},
-    storage::{FileOp, FilePath, Frame, Part, StorageOp},
+    storage::{FileOp, FilePath, Frame, Part, StorageOp, WriteData},
 };
 
 /// Covers every effect except events and the schema registry's outcomes, so that a build with further log lines still
@@ -39,7 +39,7 @@ impl Digest {
                 match frame {
                     Frame::Whole(bytes) => self.0.write(bytes),
                     Frame::Parts(parts) => parts.iter().for_each(|part| match part {
-                        Part::Bytes(bytes) | Part::Downloaded(bytes) => self.0.write(bytes),
+                        Part::Bytes(bytes) | Part::Cached(bytes) => self.0.write(bytes),
                         Part::File(range) => self.words(&[
                             range.file.0,
                             range.generation.0.into(),
@@ -75,7 +75,6 @@ impl Digest {
                 self.add_file_op(op);
             }
             Effect::Stopped => self.words(&[7]),
-            Effect::RecordWrite(_) => panic!("a digest needs the bytes of a record"),
             Effect::Store(request) => self.add_store_op(request),
             Effect::Event(_) | Effect::Schemas(..) => {}
         }
@@ -115,6 +114,17 @@ impl Digest {
                 self.0.write(data.head.as_slice());
                 self.0.write(&data.body);
             }
+            FileOp::WriteMany {
+                file,
+                at,
+                parts,
+                bypasses_cache,
+            } => {
+                self.words(&[11, file.0, *at, (*bypasses_cache).into()]);
+                let slices = parts.iter().flat_map(WriteData::slices);
+                slices.for_each(|bytes| self.0.write(bytes));
+            }
+            FileOp::Reserve { file, data } => self.words(&[12, file.0, data.len() as u64]),
             FileOp::Read { file, at, len } => self.words(&[4, file.0, *at, (*len).into()]),
             FileOp::Truncate { file, len } => self.words(&[5, file.0, *len]),
             FileOp::Sync { files, dirs } => {

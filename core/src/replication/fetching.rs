@@ -148,9 +148,9 @@ impl Partition {
             });
         }
         let limit = match claim.reader {
-            Reader::Follower(_) => self.log().written_end(),
+            Reader::Follower(_) => self.log().readable_end(),
             Reader::Consumer { .. } if planted.has(Planted::READ_ABOVE_WATERMARK) => {
-                self.log().written_end()
+                self.log().readable_end()
             }
             Reader::Consumer { .. } => self.cap_at_truncation(self.high_watermark()),
         };
@@ -216,7 +216,7 @@ impl Partition {
         planted: PlantedSet,
     ) -> Result<Offset, FetchRejection> {
         if !for_client {
-            return Ok(self.log().written_end());
+            return Ok(self.log().readable_end());
         }
         self.check_epoch(known, true)?;
         let lags = self

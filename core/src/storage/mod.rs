@@ -4,7 +4,8 @@
 //! back to its owner. In production and in simulation, the host must guarantee:
 //!
 //! 1. Operations on one file take effect and complete in submission order. A [`FileOp::Sync`] is exempt: later operations do not
-//!    wait for it. A [`FileOp::Read`] may complete after later operations that change none of its bytes.
+//!    wait for it. Neither do they for a [`FileOp::Reserve`]. A [`FileOp::Read`] may complete after later operations that change
+//!    none of its bytes.
 //! 2. Operations on different files, or on directories, are unordered. A caller that needs an order waits for a completion.
 //! 3. A [`FileOp::Sync`] makes durable at least the operations that had *completed* before its submission: changes to the named
 //!    files, and creations, renames and removals in the named directories. Nothing else is durable, not even the existence of a
@@ -24,8 +25,6 @@ mod link_counts;
 mod op;
 mod part;
 mod range_reader;
-mod record_buffer;
-mod record_write;
 
 pub(crate) use atomic_file::{AtomicFile, ReadFile, ReadProgress};
 pub use link_counts::LinkCounts;
@@ -35,9 +34,6 @@ pub use op::{
 };
 pub use part::{ExpectedBatches, FileRange, Frame, Head, Part, WriteData};
 pub use range_reader::{RangeError, RangeReader};
-pub use record_buffer::RecordBuffer;
-pub(crate) use record_write::RecordPieces;
-pub use record_write::RecordWrite;
 
 /// The backoff before a retry on a full disk.
 pub(crate) const FULL_DISK_PAUSE_MS: u64 = 1_000;
@@ -158,7 +154,6 @@ pub struct StorageQueue {
     ops: VecDeque<StorageOp>,
     next_file: u64,
     next_op: u64,
-    record: Option<RecordWrite>,
     fetch_reads: FetchReads,
 }
 
@@ -201,11 +196,7 @@ impl StorageQueue {
 
     /// Takes the oldest operation that the driver has not seen yet.
     pub fn pop(&mut self) -> Option<StorageOp> {
-        let op = self.pop_unassembled()?;
-        Some(match self.take_record(op.id) {
-            Some(record) => record.into_op(&mut RecordBuffer::default()),
-            None => op,
-        })
+        self.ops.pop_front()
     }
 
     /// Takes back the operations from position `first` on, to delay some. The caller keeps the order of those on one file.

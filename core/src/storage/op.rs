@@ -46,6 +46,25 @@ pub enum FileOp {
         /// The bytes to write.
         data: WriteData,
     },
+    /// Writes the parts one after the other, as one [`Self::Write`] would.
+    WriteMany {
+        /// The open file to write to.
+        file: FileId,
+        /// Position of the first byte.
+        at: u64,
+        /// The bytes to write. Only the first part's [`WriteData::leaves_reserve`] counts.
+        parts: Vec<WriteData>,
+        /// A hint that nothing will read the bytes soon.
+        bypasses_cache: bool,
+    },
+    /// Sets disk space aside for a later [`Self::WriteMany`] of these bytes, and fails where writing them would. It changes no file,
+    /// and is ordered with no other operation.
+    Reserve {
+        /// The open file that will get the bytes.
+        file: FileId,
+        /// The bytes.
+        data: WriteData,
+    },
     /// Reads bytes. A read is short only at the end of the file.
     Read {
         /// The open file to read from.
@@ -102,22 +121,48 @@ impl FileOp {
         }
     }
 
-    /// Returns the one file whose content an operation reads or changes; `None` for a sync or a directory operation.
+    /// Returns the one file whose content an operation reads or changes; `None` for a sync, a reservation or a directory operation.
     #[must_use]
     pub const fn file(&self) -> Option<FileId> {
         match self {
             Self::Open { file, .. }
             | Self::Write { file, .. }
+            | Self::WriteMany { file, .. }
             | Self::Read { file, .. }
             | Self::Truncate { file, .. }
             | Self::Close { file } => Some(*file),
             Self::List { .. }
             | Self::CreateDir { .. }
+            | Self::Reserve { .. }
             | Self::Sync { .. }
             | Self::Rename { .. }
             | Self::Remove { .. }
             | Self::RemoveDir { .. } => None,
         }
+    }
+
+    /// Returns the bytes that an operation writes.
+    #[must_use]
+    pub fn parts(&self) -> &[WriteData] {
+        match self {
+            Self::Write { data, .. } => std::slice::from_ref(data),
+            Self::WriteMany { parts, .. } => parts,
+            _ => &[],
+        }
+    }
+
+    /// Turns a [`Self::WriteMany`] into a [`Self::Write`] by copying its parts, for a driver that has no better way.
+    #[must_use]
+    pub fn joined(self) -> Self {
+        let Self::WriteMany {
+            file, at, parts, ..
+        } = self
+        else {
+            return self;
+        };
+        let slices = Vec::from_iter(parts.iter().flat_map(WriteData::slices));
+        let data = WriteData::from_body(slices.concat().into());
+        Self::Write { file, at, data }
     }
 }
 

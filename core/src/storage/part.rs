@@ -66,6 +66,12 @@ impl WriteData {
         }
     }
 
+    /// Returns the head and the body.
+    #[must_use]
+    pub fn slices(&self) -> [&[u8]; 2] {
+        [self.head.as_slice(), &self.body]
+    }
+
     /// Returns how many bytes are written.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -136,8 +142,8 @@ pub enum Part {
     Bytes(Bytes),
     /// Bytes of a file, read by the driver when it sends them.
     File(FileRange),
-    /// Records from the object store. The driver moves them out of memory if the socket does not take them at once.
-    Downloaded(Bytes),
+    /// Records from a tail or from the object store. The driver moves them out of memory if the socket does not take them at once.
+    Cached(Bytes),
 }
 
 impl Part {
@@ -145,7 +151,7 @@ impl Part {
     #[must_use]
     pub const fn len(&self) -> usize {
         match self {
-            Self::Bytes(bytes) | Self::Downloaded(bytes) => bytes.len(),
+            Self::Bytes(bytes) | Self::Cached(bytes) => bytes.len(),
             Self::File(range) => range.sent_len(),
         }
     }
@@ -154,7 +160,7 @@ impl Part {
     #[must_use]
     pub const fn bytes(&self) -> Option<&Bytes> {
         match self {
-            Self::Bytes(bytes) | Self::Downloaded(bytes) => Some(bytes),
+            Self::Bytes(bytes) | Self::Cached(bytes) => Some(bytes),
             Self::File(_) => None,
         }
     }
@@ -163,7 +169,7 @@ impl Part {
     pub(crate) const fn memory(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
-            Self::File(_) | Self::Downloaded(_) => 0,
+            Self::File(_) | Self::Cached(_) => 0,
         }
     }
 
@@ -179,7 +185,7 @@ impl fmt::Debug for Part {
         match self {
             Self::Bytes(bytes) => write!(f, "Bytes({})", bytes.len()),
             Self::File(range) => range.fmt(f),
-            Self::Downloaded(bytes) => write!(f, "Downloaded({})", bytes.len()),
+            Self::Cached(bytes) => write!(f, "Cached({})", bytes.len()),
         }
     }
 }

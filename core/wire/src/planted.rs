@@ -226,6 +226,9 @@ planted! {
     B256 MIRROR_PASSES_HIGH_WATERMARK "A mirror takes a batch that ends above the source's high watermark.",
     B257 RUNNING_UPLOAD_IS_GARBAGE "A sweep deletes the objects of an upload that is not committed yet.",
     B258 LOCAL_START_PASSES_MANIFEST "A tiered replica deletes local records that no remote segment has.",
+    B259 TAIL_DROPPED_UNWRITTEN "The batches that arrive during a segment write leave the tail with it, unwritten.",
+    B260 CHECKPOINT_SKIPS_UNWRITTEN "A checkpoint retires journal records whose batches are not written to their segments.",
+    B261 TORN_SEGMENT_WRITE_COUNTS "A segment write that a full disk has torn is not repeated.",
 }
 
 /// The bugs switched on in one broker, and the reductions of its internal limits.

@@ -14,7 +14,7 @@ pub fn flatten(frame: &Frame) -> Bytes {
             let mut bytes = BytesMut::with_capacity(frame.len());
             for part in parts {
                 match part {
-                    Part::Bytes(part) | Part::Downloaded(part) => bytes.put_slice(part),
+                    Part::Bytes(part) | Part::Cached(part) => bytes.put_slice(part),
                     Part::File(_) => bytes.put_bytes(0, part.len()),
                 }
             }

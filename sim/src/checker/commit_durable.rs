@@ -1,12 +1,13 @@
 //! CommitDurable: records are stored as the flush policy requires before they are committed or acknowledged.
 //!
-//! `durable` requires an fsync of the data and of the directory entries above it; `replicated` requires the page cache.
+//! `durable` requires an fsync of the data and of the directory entries above it; `replicated` requires the page cache. A batch that
+//! the journal has made durable stays so.
 
 use std::collections::BTreeMap;
 
 use super::{Cause, Checker, NodeChange, Seen, Verdict};
 use crate::{
-    disk::{Disk, StoredBatch},
+    disk::{Disk, JournalCopy, StoredBatch},
     history::{Acked, Acks, Note, Outcome, PartitionRef, WriteId},
     model::{ReferenceModel, Write, safe_ends},
     node::PartitionProbe,
@@ -20,6 +21,9 @@ pub(super) struct CommitDurable {
 
     /// The step of each node's disk when its present incarnation started.
     started: BTreeMap<usize, u64>,
+
+    /// How many of each disk's destroyed copies were judged.
+    judged: BTreeMap<usize, usize>,
 }
 
 impl Checker for CommitDurable {
@@ -36,6 +40,11 @@ impl Checker for CommitDurable {
             Seen::Probe { node, probe, disk } => {
                 for partition in probe.partitions.iter().filter(|_| !model.is_beyond(*node)) {
                     self.watermark(model, *node, partition, disk, verdict);
+                }
+                let destroyed = disk.destroyed_copies();
+                let judged = self.judged.insert(*node, destroyed.len()).unwrap_or(0);
+                for copy in destroyed.iter().skip(judged) {
+                    still_recoverable(model, *node, copy, verdict);
                 }
             }
             Seen::Note {
@@ -120,6 +129,33 @@ impl CommitDurable {
                 ),
             );
         }
+    }
+}
+
+fn still_recoverable(
+    model: &ReferenceModel,
+    node: usize,
+    copy: &JournalCopy,
+    verdict: &mut Verdict<'_>,
+) {
+    let partition = copy
+        .directory
+        .rsplit_once('-')
+        .and_then(|it| it.1.parse().ok());
+    let table = model.partition_table();
+    let Some(partition_ref) = partition.and_then(|it| table.by_id(copy.topic_id, it)) else {
+        return;
+    };
+    let is_deleted = table.is_gone(partition_ref) || copy.last < model.local_start(partition_ref);
+    if !is_deleted && !model.has_lied(node) && !model.is_corrupt_on(node, partition_ref) {
+        verdict.fail_at(
+            copy.last,
+            "a batch stays in the journal until its segment has it durably",
+            format!(
+                "node {node} {}: the record with offset {} is gone",
+                copy.directory, copy.last
+            ),
+        );
     }
 }
 

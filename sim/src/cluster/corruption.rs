@@ -82,7 +82,7 @@ impl Cluster {
         };
         self.plan.lossy += usize::from(is_field || done.path.ends_with(".log"));
         if done.path == "journal" {
-            disk.on_journal_written(0);
+            disk.on_journal_corrupted();
             for (path, _) in &journaled - &disk.journaled() {
                 self.node_changed(node, NodeChange::Corrupted(&CorruptionSite { path, at: 0 }));
             }

@@ -313,6 +313,7 @@ impl Cluster {
             return Effect::None;
         }
         self.end_operations(node);
+        self.count_if_unwritten(node, None, "power-loss-with-unwritten");
         let before = self.log_view(node);
         let device = &mut self.hosts[node].device;
         let logs = device

@@ -3,7 +3,7 @@
 use seedlog_core::{
     broker::Call,
     event::Event,
-    storage::{FileOp, StorageOp},
+    storage::{FileOp, StorageOp, WriteData},
 };
 
 use super::{ClusterEvent, Engine};
@@ -33,10 +33,10 @@ pub(super) fn fold_input(engine: &mut Engine<ClusterEvent>, node: usize, call: &
 pub(super) fn fold_op(engine: &mut Engine<ClusterEvent>, node: usize, op: &StorageOp) {
     engine.fold(u64::try_from(node).unwrap_or(u64::MAX));
     engine.fold(op.id.seq);
-    if let FileOp::Write { at, data, .. } = &op.op {
+    if let FileOp::Write { at, .. } | FileOp::WriteMany { at, .. } = &op.op {
         engine.fold(*at);
-        engine.fold_bytes(data.head.as_slice());
-        engine.fold_bytes(&data.body);
+        let slices = op.op.parts().iter().flat_map(WriteData::slices);
+        slices.for_each(|bytes| engine.fold_bytes(bytes));
     }
 }
 

@@ -499,6 +499,7 @@ impl Cluster {
 
     fn event(&mut self, node: usize, event: Event) {
         self.tap_event(&event);
+        self.tap_unwritten(node, &event);
         self.exchanges.on_event(node, &event);
         self.count_on(node, name_of(&event));
         let host = &mut self.hosts[node];

@@ -41,7 +41,7 @@ impl Cluster {
         let mut whole = Vec::with_capacity(parts.iter().map(Part::len).sum());
         for part in parts {
             let range = match part {
-                Part::Bytes(bytes) | Part::Downloaded(bytes) => {
+                Part::Bytes(bytes) | Part::Cached(bytes) => {
                     whole.extend_from_slice(&bytes);
                     continue;
                 }
@@ -70,7 +70,7 @@ impl Cluster {
         // The empty batches that a consumer does not get lie between those that it does.
         let ranges = parts.iter().map(|part| match part {
             Part::File(range) => u64::from(range.len),
-            Part::Bytes(_) | Part::Downloaded(_) => 0,
+            Part::Bytes(_) | Part::Cached(_) => 0,
         });
         let costs = &mut host.fetch_costs;
         costs.delivered_bytes += ranges.sum::<u64>();

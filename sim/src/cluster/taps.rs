@@ -33,6 +33,33 @@ impl Cluster {
         *self.tally.events.entry(name).or_default() += 1;
     }
 
+    /// Counts something that happens while acknowledged records of a directory, or of any, are only in the journal.
+    pub(super) fn count_if_unwritten(
+        &mut self,
+        node: usize,
+        directory: Option<&str>,
+        name: &'static str,
+    ) {
+        if self.hosts[node]
+            .device
+            .disk
+            .has_batches_only_in_journal(directory)
+        {
+            self.count(name);
+        }
+    }
+
+    /// Counts the events that meet such records.
+    pub(super) fn tap_unwritten(&mut self, node: usize, event: &Event) {
+        let (partition, name) = match event {
+            Event::DiskFull { partition, .. } => (partition, "full-disk-with-unwritten"),
+            Event::LogDiverged { partition, .. } => (partition, "truncation-with-unwritten"),
+            Event::BecameLeader { partition, .. } => (partition, "new-leader-with-unwritten"),
+            _ => return,
+        };
+        self.count_if_unwritten(node, Some(&partition.to_string()), name);
+    }
+
     pub(super) fn tap_start(&mut self, node: usize) {
         self.taps.segments.retain(|(owner, _), _| *owner != node);
         self.disasters.mistakes.see_start(node);
@@ -126,7 +153,7 @@ impl Cluster {
                     self.count("recovery-point-checkpoint");
                 }
             }
-            FileOp::Write { file, data, .. } => {
+            FileOp::Write { file, data, .. } | FileOp::Reserve { file, data } => {
                 if data.head.as_slice().len() >= HEADER
                     && let Some(partition_ref) = self.taps.segments.get(&(node, *file))
                 {

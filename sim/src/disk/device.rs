@@ -189,6 +189,8 @@ impl Device {
     /// Takes an operation; returns its ticket and when it takes effect.
     pub(crate) fn submit(&mut self, now: SimTime, op: StorageOp) -> (u64, SimTime) {
         let StorageOp { id, op } = op;
+        // A direct write is no more durable than another before its fsync, and tears at the same sectors.
+        let op = op.joined();
         let is_sync = matches!(op, FileOp::Sync { .. });
         let mut effect = now.plus_nanos(self.draw_latency(is_sync));
         effect = self.stall(self.outage.delay(effect, is_sync), is_sync);
@@ -361,7 +363,9 @@ impl Device {
             FileOp::List { dir } => (OpKind::List, dir.relative().to_owned()),
             FileOp::CreateDir { dir } => (OpKind::CreateDir, dir.relative().to_owned()),
             FileOp::Open { path, .. } => (OpKind::Open, path.relative().to_owned()),
-            FileOp::Write { file, .. } => (OpKind::Write, named(file)),
+            FileOp::Write { file, .. }
+            | FileOp::WriteMany { file, .. }
+            | FileOp::Reserve { file, .. } => (OpKind::Write, named(file)),
             FileOp::Read { file, .. } => (OpKind::Read, named(file)),
             FileOp::Truncate { file, .. } => (OpKind::Truncate, named(file)),
             FileOp::Sync { files, dirs } => {
@@ -480,8 +484,9 @@ impl Device {
             DiskFault::FailSync { file, .. } => {
                 kind == OpKind::Sync && sync_paths.iter().any(|path| file.matches(path))
             }
-            DiskFault::FailWrite { file, .. } | DiskFault::LoseWrite { file } => {
-                kind == OpKind::Write && file.matches(&path)
+            DiskFault::FailWrite { file, .. } => kind == OpKind::Write && file.matches(&path),
+            DiskFault::LoseWrite { file } => {
+                matches!(op, FileOp::Write { .. }) && file.matches(&path)
             }
             DiskFault::FailRead { file, .. } => kind == OpKind::Read && file.matches(&path),
             DiskFault::Lie { .. } => scope.is_some(),

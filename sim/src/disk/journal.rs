@@ -1,6 +1,6 @@
 //! Reads the broker's journal to determine which batches it makes durable. It shares no code with the broker.
 //!
-//! A batch is durable once an fsync covers a record that holds it. When a fault takes such batches from a segment, checkers see
+//! A batch is durable once an fsync covers a record that holds it. While a segment lacks such batches, checkers see
 //! the segment as a replay would leave it, for as long as the header on the disk keeps their records live.
 
 use std::{collections::BTreeSet, ops::Range};
@@ -12,7 +12,8 @@ use seedlog_core::{
     storage::{FilePath, LogDirId},
 };
 
-use super::{Disk, InodeId, ledger::Patches};
+use super::{Disk, InodeId, journal_copies::JournalCopy, ledger::Patches};
+use crate::batch::BatchHeader;
 
 pub(super) const FILE_NAME: &str = "journal";
 const BLOCK: usize = 4096;
@@ -68,6 +69,14 @@ fn entries(mut rest: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     })
 }
 
+fn last_offset(mut batches: &[u8]) -> i64 {
+    let mut last = -1;
+    while let Some(header) = BatchHeader::read(batches) {
+        (last, batches) = (header.last, &batches[header.size..]);
+    }
+    last
+}
+
 impl Disk {
     fn journal(&self) -> Option<InodeId> {
         self.tree
@@ -86,13 +95,31 @@ impl Disk {
         segment.filter(|_| topic_id.is_none_or(|id| id == entry.topic_id))
     }
 
-    pub(crate) fn on_journal_written(&mut self, at: usize) {
-        if at >= FIRST_RECORD {
-            self.unsynced_records.push(at);
+    /// Returns the salt and the first live sequence number that the page cache shows.
+    pub(super) fn journal_header(&self) -> Option<(u64, u64)> {
+        let bytes = self.tree.file(self.journal()?)?.bytes();
+        bytes.chunks(BLOCK).take(2).find_map(header)
+    }
+
+    pub(super) fn on_journal_written(&mut self, bytes: Range<usize>) {
+        self.check_journal_copies(&bytes);
+        if bytes.start >= FIRST_RECORD {
+            self.unsynced_records.push(bytes.start);
         } else if self.ledger.has_replayed_views() {
-            for id in self.view_replay() {
-                self.ledger.changed(&self.tree, id, 0, self.step);
-            }
+            self.refresh_replayed_views();
+        }
+    }
+
+    pub(crate) fn on_journal_corrupted(&mut self) {
+        self.journal_copies.forget_live();
+        if self.ledger.has_replayed_views() || self.ledger.unwritten().next().is_some() {
+            self.refresh_replayed_views();
+        }
+    }
+
+    fn refresh_replayed_views(&mut self) {
+        for id in self.view_replay() {
+            self.ledger.changed(&self.tree, id, 0, self.step);
         }
     }
 
@@ -102,12 +129,17 @@ impl Disk {
         let Some(content) = journal.and_then(|id| self.tree.file(id)) else {
             return;
         };
+        // The fsync that ends a replay also covers the last record of the process before, which it retires.
+        let header = self.journal_header();
+        let is_live = |record: &Record<'_>| {
+            header.is_some_and(|(salt, first)| record.salt == salt && record.sequence >= first)
+        };
         for at in std::mem::take(&mut self.unsynced_records) {
-            let Some(record) = content.bytes().get(at..).and_then(record) else {
+            let Some(record) = content.bytes().get(at..).and_then(record).filter(is_live) else {
                 continue;
             };
             let bytes: Range<usize> = at..at + RECORD_HEADER + record.entries.len();
-            if !content.is_range_synced(bytes) {
+            if !content.is_range_synced(bytes.clone()) {
                 self.unsynced_records.push(at);
                 continue;
             }
@@ -115,6 +147,16 @@ impl Disk {
                 if let Some(id) = self.segment_of(&entry) {
                     self.ledger
                         .journaled(&self.tree, id, (entry.at, entry.batches), self.step);
+                    self.journal_copies.add(JournalCopy {
+                        record: bytes.clone(),
+                        salt: record.salt,
+                        sequence: record.sequence,
+                        segment: id,
+                        bytes: entry.at..entry.at + entry.batches.len(),
+                        topic_id: entry.topic_id,
+                        directory: entry.directory.to_owned(),
+                        last: last_offset(entry.batches),
+                    });
                 }
             }
         }

@@ -41,6 +41,8 @@ pub(super) struct Ledger {
     /// The digests of corrupted batches. Their CRC may still hold, since it covers neither base offset nor leader epoch.
     altered: BTreeSet<(InodeId, u64)>,
     patches: Patches,
+    /// The entries that became durable in the journal since `patches` was set, until their files have the same bytes.
+    unwritten: Patches,
 }
 
 /// The writes that a replay of the journal would make to each file, with their positions.
@@ -55,10 +57,16 @@ impl Ledger {
     /// Rescans a segment from position `from`. An unchanged batch keeps its write and fsync steps, since a power loss leaves the
     /// same bytes either way.
     pub(super) fn changed(&mut self, tree: &Tree, id: InodeId, from: usize, step: u64) {
-        if tree.file(id).is_none() {
+        let Some(content) = tree.file(id) else {
             return;
+        };
+        if let Some(entries) = self.unwritten.get_mut(&id) {
+            entries.retain(|(at, entry)| content.bytes().get(*at..at + entry.len()) != Some(entry));
+            if entries.is_empty() {
+                self.unwritten.remove(&id);
+            }
         }
-        let bytes = &*replayed(tree, &self.patches, id);
+        let bytes = &*replayed(tree, [&self.patches, &self.unwritten], id);
         self.unsynced.insert(id);
         let batches = self.files.entry(id).or_default();
         let kept = batches.partition_point(|batch| batch.end <= from && batch.end <= bytes.len());
@@ -103,7 +111,7 @@ impl Ledger {
         }
     }
 
-    /// Stamps the batches that a durable journal record repeats, as far as they continue the durable ones.
+    /// Adds the batches of a durable journal record to their file's, and stamps them as far as they continue the durable ones.
     pub(super) fn journaled(
         &mut self,
         tree: &Tree,
@@ -111,6 +119,17 @@ impl Ledger {
         (at, batches): (usize, &[u8]),
         step: u64,
     ) {
+        let in_file = tree
+            .file(id)
+            .and_then(|it| it.bytes().get(at..at + batches.len()));
+        if in_file != Some(batches) {
+            self.unwritten
+                .entry(id)
+                .or_default()
+                .push((at, batches.to_vec()));
+            self.changed(tree, id, at, step);
+        }
+
         let Some(stored_batches) = self
             .files
             .get_mut(&id)
@@ -135,11 +154,30 @@ impl Ledger {
         !self.patches.is_empty()
     }
 
+    /// Iterates over the files that lack batches which the journal has made durable.
+    pub(super) fn unwritten(&self) -> impl Iterator<Item = InodeId> + '_ {
+        self.unwritten.keys().copied()
+    }
+
+    pub(super) fn in_journal(&self, id: InodeId, batch: &StoredBatch) -> Option<&[u8]> {
+        let entries = [&self.unwritten, &self.patches].map(|it| it.get(&id));
+        (entries.into_iter().flatten().flatten())
+            .find_map(|(at, entry)| entry.get(batch.at.checked_sub(*at)?..batch.end - at))
+    }
+
+    /// Drops an entry whose record is gone. Returns whether its file lacked it.
+    pub(super) fn forget_entry(&mut self, id: InodeId, at: usize) -> bool {
+        let entries = self.unwritten.get_mut(&id);
+        entries.is_some_and(|it| it.extract_if(.., |entry| entry.0 == at).count() > 0)
+    }
+
     /// Returns the files that had patches before.
     pub(super) fn set_patches(&mut self, patches: Patches) -> Vec<InodeId> {
-        std::mem::replace(&mut self.patches, patches)
-            .into_keys()
-            .collect()
+        let before = [
+            std::mem::replace(&mut self.patches, patches),
+            std::mem::take(&mut self.unwritten),
+        ];
+        before.into_iter().flat_map(Patches::into_keys).collect()
     }
 
     /// Stamps a file's batches after an fsync that lied: the broker may rely on them like on any others.
@@ -154,7 +192,7 @@ impl Ledger {
     pub(super) fn settle(&mut self, tree: &Tree, step: u64) {
         self.files.retain(|id, _| tree.inode(*id).is_some());
         for (id, batches) in &mut self.files {
-            let bytes = &*replayed(tree, &self.patches, *id);
+            let bytes = &*replayed(tree, [&self.patches, &self.unwritten], *id);
             keep_intact(batches, bytes);
             extend(batches, bytes, 0, step, &|digest| {
                 self.altered.contains(&(*id, digest))
@@ -171,7 +209,7 @@ impl Ledger {
             self.files.remove(&id);
         } else if let Some(batches) = self.files.get_mut(&id) {
             self.corrupt.insert(id);
-            let bytes = &*replayed(tree, &self.patches, id);
+            let bytes = &*replayed(tree, [&self.patches, &self.unwritten], id);
             let altered = |batch: &StoredBatch| {
                 Some(Digest::of(bytes.get(batch.at..batch.end)?))
                     .filter(|digest| *digest != batch.digest)
@@ -193,9 +231,9 @@ impl Ledger {
 }
 
 /// Returns a file's bytes after the patches that leave no hole.
-fn replayed<'a>(tree: &'a Tree, patches: &Patches, id: InodeId) -> Cow<'a, [u8]> {
+fn replayed<'a>(tree: &'a Tree, patches: [&Patches; 2], id: InodeId) -> Cow<'a, [u8]> {
     let mut bytes = Cow::Borrowed(tree.file(id).map_or(&[][..], |content| content.bytes()));
-    for (at, patch) in patches.get(&id).into_iter().flatten() {
+    for (at, patch) in patches.iter().filter_map(|it| it.get(&id)).flatten() {
         if *at <= bytes.len() {
             let end = (at + patch.len()).min(bytes.len());
             bytes.to_mut().splice(*at..end, patch.iter().copied());

@@ -49,7 +49,7 @@ impl Disk {
         let link = self.tree.create(self.step, dir, to.name(), body);
         let group = *self.links.groups.entry(source).or_insert(link);
         self.links.groups.insert(link, group);
-        self.note_change(link, 0);
+        self.note_change(link, 0..usize::MAX);
         match self.links.faults.fails_after_linking {
             true => Err(StorageFault::new(FaultKind::Io)),
             false => Ok(()),

@@ -4,7 +4,10 @@
 //! file length and any dependency-closed subset of entry changes that the drawn [`Survival`] leaves. This module is the file
 //! system at the instant an operation takes effect; when that is, and whether it fails, is decided by `Device`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use bytes::Bytes;
 use seedlog_core::storage::{
@@ -19,6 +22,7 @@ mod errors;
 mod fields;
 mod file;
 mod journal;
+mod journal_copies;
 mod lane;
 mod ledger;
 mod links;
@@ -36,6 +40,7 @@ pub use device::Latency;
 pub(crate) use device::{Device, DeviceEvent, DiskFault, DiskTally};
 pub use fields::field_bits;
 pub use file::Survival;
+pub(crate) use journal_copies::JournalCopy;
 pub use ledger::StoredBatch;
 pub use links::LinkFaults;
 pub use loss::Loss;
@@ -43,6 +48,7 @@ pub use tree::InodeId;
 
 use errors::{EXISTS, IS_A_DIR, NO_SPACE, NOT_A_DIR, NOT_EMPTY, NOT_FOUND};
 use file::Content;
+use journal_copies::JournalCopies;
 use ledger::Ledger;
 use links::Links;
 use tree::{Body, Tree};
@@ -63,6 +69,7 @@ pub struct Disk {
     unwritten: BTreeSet<InodeId>,
     /// The positions of the journal records that no fsync has covered yet.
     unsynced_records: Vec<usize>,
+    journal_copies: JournalCopies,
 }
 
 /// The changes that an fsync must cover, fixed at its submission.
@@ -87,6 +94,7 @@ impl Disk {
             reverts: false,
             unwritten: BTreeSet::new(),
             unsynced_records: Vec::new(),
+            journal_copies: JournalCopies::default(),
         }
     }
 
@@ -145,6 +153,12 @@ impl Disk {
     #[must_use]
     pub fn batches(&self, id: InodeId) -> &[StoredBatch] {
         self.ledger.batches(id)
+    }
+
+    /// Returns the bytes of one of a log file's batches, which only the journal may have.
+    pub(crate) fn batch_bytes(&self, id: InodeId, batch: &StoredBatch) -> Option<&[u8]> {
+        (self.ledger.in_journal(id, batch))
+            .or_else(|| self.tree.file(id)?.bytes().get(batch.at..batch.end))
     }
 
     /// The process died: open files are forgotten, the cache stays.
@@ -272,6 +286,8 @@ impl Disk {
                 let parts = [data.head.as_slice(), &data.body[..]];
                 self.write(*file, *at, parts)
             }
+            FileOp::WriteMany { .. } => self.apply(&op.clone().joined()),
+            FileOp::Reserve { file, data } => self.reserve(*file, data.len()),
             FileOp::Read { file, at, len } => self.read(*file, *at, *len).map(OpResult::Data),
             FileOp::Truncate { file, len } => self.truncate(*file, *len),
             FileOp::Sync { .. } => Ok(OpResult::Done),
@@ -385,8 +401,20 @@ impl Disk {
         }
         content.write(step, at, parts);
         self.change_other_names(id, overwrites, |it| it.write(step, at, parts));
-        self.note_change(id, at);
+        self.note_change(id, at..end);
         Ok(OpResult::Done)
+    }
+
+    /// Keeps no promise, as if another process took the space at once: the write can still find the disk full.
+    fn reserve(&self, file: FileId, len: usize) -> Result<OpResult, StorageFault> {
+        self.handles.get(&file).ok_or(NOT_FOUND)?;
+        match self
+            .capacity
+            .is_some_and(|it| self.tree.used() + wide(len) > it)
+        {
+            true => Err(NO_SPACE),
+            false => Ok(OpResult::Done),
+        }
     }
 
     fn truncate(&mut self, file: FileId, len: u64) -> Result<OpResult, StorageFault> {
@@ -401,16 +429,16 @@ impl Disk {
         let overwrites = len < content.len();
         content.truncate(step, len);
         self.change_other_names(id, overwrites, |it| it.truncate(step, len));
-        self.note_change(id, from);
+        self.note_change(id, from..usize::MAX);
         Ok(OpResult::Done)
     }
 
-    fn note_change(&mut self, id: InodeId, from: usize) {
+    fn note_change(&mut self, id: InodeId, bytes: Range<usize>) {
         match self.tree.inode(id).and_then(|inode| inode.parent.as_ref()) {
             Some((_, name)) if Ledger::is_log(name) => {
-                self.ledger.changed(&self.tree, id, from, self.step);
+                self.ledger.changed(&self.tree, id, bytes.start, self.step);
             }
-            Some((_, name)) if name == journal::FILE_NAME => self.on_journal_written(from),
+            Some((_, name)) if name == journal::FILE_NAME => self.on_journal_written(bytes),
             _ => {}
         }
     }
@@ -437,7 +465,7 @@ impl Disk {
         if Ledger::is_log(to.name()) {
             self.ledger.changed(&self.tree, moved, 0, step);
         } else if from.name() == journal::FILE_NAME {
-            self.on_journal_written(0);
+            self.on_journal_written(0..0);
         }
         Ok(OpResult::Done)
     }

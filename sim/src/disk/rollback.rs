@@ -177,7 +177,7 @@ impl Disk {
         logs.iter().filter_map(short).collect()
     }
 
-    fn directory_and_name(&self, id: InodeId) -> Option<(&str, &str)> {
+    pub(super) fn directory_and_name(&self, id: InodeId) -> Option<(&str, &str)> {
         let (parent, name) = self.tree.inode(id)?.parent.as_ref()?;
         let directory = self.tree.inode(*parent)?.parent.as_ref();
         Some((directory.map_or("", |(_, name)| name), name))

@@ -410,12 +410,7 @@ impl Host {
 
 /// Takes the next effect, but leaves the store requests and the schema registry's outcomes to the tests that look at them.
 pub(in crate::broker) fn poll_local_effect(broker: &mut Broker) -> Option<Effect> {
-    Some(
-        broker
-            .outputs
-            .pop_front()?
-            .assemble(&mut Default::default()),
-    )
+    Some(broker.outputs.pop_front()?)
 }
 
 /// Handles an input and returns its work: the visited entries, the outputs, and every 8 bytes that are sent.

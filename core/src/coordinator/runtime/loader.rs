@@ -90,7 +90,7 @@ impl Loader {
                         return Ok(true);
                     }
                     let log = replica.partition().log();
-                    if self.next == log.written_end() {
+                    if self.next == log.readable_end() {
                         // After a failure, appends of the dropped shard may still be in flight.
                         return Ok(self.next == log.end());
                     }
@@ -119,7 +119,7 @@ impl Loader {
             offset: self.next,
             max_bytes: replica.config.load_buffer_bytes.min(turn_bytes),
             min_one_batch: true,
-            limit: replica.partition().log().written_end(),
+            limit: replica.partition().log().readable_end(),
             form: ReadForm::Bytes,
             id: ReadId(replica.load),
         };
@@ -149,7 +149,7 @@ impl Loader {
         for part in &slice.parts {
             match part {
                 Part::Bytes(part) => bytes.extend_from_slice(part),
-                Part::File(_) | Part::Downloaded(_) => unreachable!("the read asked for bytes"),
+                Part::File(_) | Part::Cached(_) => unreachable!("the read asked for bytes"),
             }
         }
         self.replay_batches(shard, &bytes)?;

@@ -1,6 +1,6 @@
 //! Frees the frames of requests that only wait for replicas, before the driver runs out of memory for other producers.
 //!
-//! A written batch stays in memory for the followers' sake only. They can read it from the log.
+//! A stored batch pins its request for the followers' sake only. They can read it from the log.
 
 use super::Pending;
 use crate::{
@@ -57,20 +57,20 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
     schedule(frontend, now);
 }
 
-/// Returns false if a batch is not written yet.
+/// Returns false if a batch is not stored yet.
 fn free(pending: &mut Pending, services: &mut Services<'_>) -> bool {
     let (partitions, mut context) = services.partitions();
     let response = &mut pending.partial_response;
     let waits = || (response.entries.iter().flatten()).filter_map(|entry| entry.waits_for);
-    let is_written = |(slot, end)| {
+    let is_stored = |(slot, end)| {
         partitions
             .get(slot)
-            .is_none_or(|it| it.log().written_end() >= end)
+            .is_none_or(|it| it.log().stored_end() >= end)
     };
-    pending.is_freed = pending.deadline.is_some() && waits().all(is_written);
+    pending.is_freed = pending.deadline.is_some() && waits().all(is_stored);
     if pending.is_freed {
         for (slot, _) in waits() {
-            partitions.with(&mut context, slot, |it, _, _| it.drop_tail_cache());
+            partitions.with(&mut context, slot, |it, log, _| it.release_tail(log));
         }
         for topic in &mut response.topics {
             // The name is a slice of the frame.

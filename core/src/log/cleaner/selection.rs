@@ -45,7 +45,7 @@ pub(super) fn dirty_range(
     // A record may only supersede another once neither truncation nor power loss can remove it.
     let limit = stable.min(log.durability().synced_end());
     // A replay of the journal would overwrite a compacted segment.
-    let limit = limit.min(log.journal_tail().first_held().unwrap_or(limit));
+    let limit = limit.min(log.tail().first_held().unwrap_or(limit));
     let (mut end, mut dirty_bytes, mut bytes, mut exceeds_max_lag) =
         (log.start(), 0_u128, 0_u128, false);
     for (at, pair) in log.segments().windows(2).enumerate() {

@@ -282,11 +282,11 @@ impl Producers {
     }
 
     /// Submits the file operations that are due.
-    pub(super) fn poll(&mut self, io: &mut Io<'_>, written_end: Offset) {
+    pub(super) fn poll(&mut self, io: &mut Io<'_>, readable_end: Offset) {
         while self
             .rollbacks
             .front()
-            .is_some_and(|rollback| rollback.offset < written_end)
+            .is_some_and(|rollback| rollback.offset < readable_end)
         {
             self.rollbacks.pop_front();
         }
@@ -295,7 +295,7 @@ impl Producers {
         {
             self.table.retain(|entry| entry.last_offset() >= first.base);
         }
-        self.store.poll(io, written_end);
+        self.store.poll(io, readable_end);
         if let Some(&(Loading::Removal, end)) = self.loading.as_deref()
             && self.store.is_idle()
         {

@@ -202,7 +202,7 @@ impl SnapshotStore {
     }
 
     /// Starts the next task unless one is running.
-    pub(super) fn poll(&mut self, io: &mut Io<'_>, written_end: Offset) {
+    pub(super) fn poll(&mut self, io: &mut Io<'_>, readable_end: Offset) {
         if self.task.is_some() {
             return;
         }
@@ -221,7 +221,7 @@ impl SnapshotStore {
         } else if let Some(base) = self.indexes_to_remove.pop() {
             let path = index_path(io.dir, base);
             Task::RemoveIndex(io.submit(FileOp::Remove { path }))
-        } else if self.pending().is_some_and(|offset| offset <= written_end)
+        } else if self.pending().is_some_and(|offset| offset <= readable_end)
             && let Some((digest, content)) = self.queued_indexes.pop()
         {
             let (path, temporary) = (index_path(io.dir, digest.base), io.dir.join(TEMPORARY));
@@ -231,7 +231,7 @@ impl SnapshotStore {
                 AtomicFile::start_under(io.storage, io.owner, path, temporary, content),
             )
         } else if let Some((offset, content)) =
-            self.queued.take_if(|(offset, _)| *offset <= written_end)
+            self.queued.take_if(|(offset, _)| *offset <= readable_end)
         {
             let (path, temporary) = (snapshot_path(io.dir, offset), io.dir.join(TEMPORARY));
             let content = if io.writes_checksums {

@@ -27,8 +27,15 @@ impl Log {
         if let Err(error) = checked {
             return ReadOutcome::Failed(error);
         }
-        let request = request.limited_to(self.written_end());
+        let request = request.limited_to(self.readable_end());
         if let Some(slice) = self.read_in_memory(&request) {
+            return ReadOutcome::Ready(slice);
+        }
+
+        if (self.segments().last()).is_some_and(|active| active.base <= request.offset) {
+            self.tail_mut().on_file_read(cx.now.instant);
+        }
+        if let Some(slice) = self.plan_in_tail(&request) {
             return ReadOutcome::Ready(slice);
         }
         self.run_reader(cx, |reader, src| {
@@ -50,15 +57,19 @@ impl Log {
         if request.offset >= request.limit || has_no_room {
             return Some(FetchSlice::empty(request.offset));
         }
-        let reader = self.reader();
+        match request.form {
+            ReadForm::Bytes => self.tail().read(request, u32::MAX),
+            ReadForm::Range(options) => self.tail().read(request, options.memory_bytes_max),
+        }
+    }
+
+    fn plan_in_tail(&self, request: &ReadRequest) -> Option<FetchSlice> {
         let ReadForm::Range(options) = request.form else {
-            return reader.tail_cache.read(request);
+            return None;
         };
-        let cached = options
-            .takes_cached
-            .then(|| reader.tail_cache.read(request));
-        (cached.flatten())
-            .or_else(|| reader.plan_in_tail(&self.walker(), self.owner(), request, options))
+        let positions = self.tail().positions();
+        let slice = (self.walker()).plan_in_tail(positions, self.owner(), request, options)?;
+        (slice.size == 0 || slice.next_offset <= self.written_end()).then_some(slice)
     }
 
     /// Returns the size and the end of the batches that a read would return; `None` unless they are among the newest.
@@ -69,11 +80,14 @@ impl Log {
             max_bytes,
             min_one_batch,
             ..
-        } = request.limited_to(self.written_end());
+        } = request.limited_to(self.readable_end());
         if offset >= limit {
             return Some((0, offset));
         }
-        let span = (self.reader().tail_index).find(offset, limit, max_bytes, min_one_batch)?;
+        let span = self
+            .tail()
+            .positions()
+            .find(offset, limit, max_bytes, min_one_batch)?;
         Some((span.size as usize, span.next))
     }
 
@@ -159,8 +173,18 @@ impl Log {
         cx: &mut LogContext<'_>,
         replaced: &Range<Offset>,
     ) {
+        self.tail_mut().forget_below(replaced.end);
         for job in self.source(cx).0.on_segments_replaced(replaced) {
             self.run_reader(cx, |reader, src| reader.restart(src, &job, replaced.start));
+        }
+    }
+
+    /// Restarts the fetches that waited for a segment write.
+    pub(in crate::log) fn resume_reads(&mut self, cx: &mut LogContext<'_>) {
+        for id in self.reader().waiting_for_write() {
+            self.run_reader(cx, |reader, src| {
+                reader.on_read(src, id, Ok(OpResult::Done))
+            });
         }
     }
 
@@ -186,6 +210,7 @@ impl Log {
                 env: w.env,
                 segments: w.segments,
                 durability: w.durability,
+                tail: w.tail,
                 epochs: w.epochs,
                 planted,
             },

@@ -19,7 +19,7 @@ use crate::{
     log::{
         FetchSlice, LogEvent, ReadError, ReadForm, ReadId, ReadRequest, Replicas,
         durability::Durability, index_search::IndexSearch, offset_index::OffsetEntry,
-        segment::FileKind, segments::Segments, side_files::offline_reason,
+        segment::FileKind, segments::Segments, side_files::offline_reason, tail::Writing,
     },
     planted::PlantedSet,
     storage::StorageFault,
@@ -49,6 +49,8 @@ pub(super) enum Stage {
     /// A search for the index entry near the end of a range. The walk continues at the cursor if there is none.
     EndSearch(IndexSearch<OffsetEntry>, Cursor, Box<Plan>),
     Rebuild,
+    /// The batches are still only in the tail.
+    Write,
 }
 
 impl Reader {
@@ -85,8 +87,12 @@ impl Reader {
         if let Err(error) = request.check_range(src.segments, src.durability) {
             return respond(src, &request, Err(error));
         }
-        let offset = request.offset;
-        let is_empty = offset >= request.limit.min(src.durability.written_end());
+        // A verification is about the file, so it needs nothing written.
+        let request = request.limited_to(match request.id {
+            VERIFICATION => src.durability.written_end(),
+            _ => src.durability.readable_end(),
+        });
+        let (offset, is_empty) = (request.offset, request.offset >= request.limit);
         let Some(at) = src.segments.floor(offset).filter(|_| !is_empty) else {
             return respond(src, &request, Ok(FetchSlice::empty(offset)));
         };
@@ -100,7 +106,12 @@ impl Reader {
             generation,
             index_hint: point.and_then(|it| it.index_hint),
         };
-        let newest = self.tail_index.find(offset, Offset::MAX, 0, true);
+        let written_end = src.durability.written_end();
+        if written_end < request.limit && written_end < src.segments.end_of(at, request.limit) {
+            return self.fetch_unwritten(src, fetch);
+        }
+
+        let newest = src.tail.positions().find(offset, Offset::MAX, 0, true);
         let seek = match (point, newest.filter(|it| it.segment == segment)) {
             (Some(point), _) => Seek::At(src.walker().exact(offset, point.position)),
             (None, Some(batch)) => Seek::At(Cursor {
@@ -114,6 +125,28 @@ impl Reader {
             Seek::Search(search) => self.fetch_search(src, fetch, search),
             Seek::Rebuild => self.fetch_after_rebuild(src, fetch),
         }
+    }
+
+    /// Handles a fetch that may reach batches which are not in the file yet.
+    fn fetch_unwritten(&mut self, src: &mut Source<'_>, fetch: Fetch) -> Next {
+        if !src.tail.is_stalled() {
+            src.tail.write(&mut Writing {
+                storage: src.env.storage,
+                owner: src.env.owner,
+                segments: src.segments,
+                durability: src.durability,
+            });
+            self.park(fetch.id, Job::Fetch(fetch, Stage::Write));
+            return Next::Nothing;
+        }
+
+        // The disk is full, so the reader gets the two parts in turn.
+        let (request, written_end) = (fetch.request, src.durability.written_end());
+        if request.offset < written_end {
+            return self.start_fetch(src, fetch.id, request.limited_to(written_end));
+        }
+        let slice = src.tail.read(&request, u32::MAX);
+        respond(src, &request, slice.ok_or(ReadError::Offline))
     }
 
     pub(super) fn on_fetch_read(
@@ -150,7 +183,7 @@ impl Reader {
                     self.fetch_after_rebuild(src, fetch)
                 }
             }
-            Stage::Rebuild => self.start_fetch(src, fetch.id, fetch.request),
+            Stage::Rebuild | Stage::Write => self.start_fetch(src, fetch.id, fetch.request),
         }
     }
 

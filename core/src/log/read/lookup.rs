@@ -334,8 +334,9 @@ impl Reader {
         if lookup.check.is_some() {
             return time_check::on_wrong_entry(self, src, lookup);
         }
-        if lookup.time.is_none() {
-            return respond(src, lookup, Ok(None));
+        let found = search_unwritten(src, lookup);
+        if found != Ok(None) || lookup.time.is_none() {
+            return respond(src, lookup, found);
         }
         lookup.segment = lookup.segment.saturating_add(1);
         self.choose_segment(src, lookup)
@@ -356,6 +357,25 @@ impl Reader {
         let job = Job::Lookup(lookup, Stage::Data(cursor, 0));
         self.fail(src, lookup.id, job, cursor.at, reason)
     }
+}
+
+/// Continues a search that has reached the end of a segment's file, in the batches that only the tail has.
+fn search_unwritten(src: &Source<'_>, lookup: Lookup) -> Result<Option<FoundOffset>, ReadError> {
+    let (base, start) = (lookup.segment, src.segments.start());
+    let largest = || Some(src.segments.find(base)?.max_timestamp()?.timestamp);
+    let wanted = lookup.time.or_else(largest).unwrap_or(i64::MAX);
+    let unwritten = src.durability.written_end()..src.durability.readable_end();
+
+    for batch in (src.tail.batches_in(unwritten)).filter(|it| it.span.segment == base) {
+        let facts = BatchMetadata::read(batch.data.head.as_slice()).expect("it was appended");
+        if facts.max_timestamp >= wanted
+            && (facts.last >= start || lookup.time.is_none())
+            && let Some(found) = search_batch(&batch.to_bytes(), &facts, lookup.time, start)?
+        {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
 }
 
 fn respond(

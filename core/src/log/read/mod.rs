@@ -1,4 +1,4 @@
-//! Fetches, timestamp lookups, index rebuilds and scrubs, with the caches that spare them a disk read.
+//! Fetches, timestamp lookups, index rebuilds and scrubs.
 
 mod entry;
 mod fetch;
@@ -9,8 +9,6 @@ mod range;
 mod rebuild;
 mod scrub;
 mod slice;
-mod tail_cache;
-mod tail_index;
 mod time_check;
 mod walk;
 
@@ -22,19 +20,10 @@ use bytes::Bytes;
 
 pub(super) use self::entry::verify_batches;
 pub(super) use self::walk::{Cursor, Walk, WalkEnd, Walker};
-use self::{
-    fetch::Fetch,
-    lookup::Lookup,
-    plan::TypicalBatch,
-    rebuild::Rebuild,
-    scrub::Scrub,
-    tail_cache::TailCache,
-    tail_index::{Span, TailIndex},
-};
+use self::{fetch::Fetch, lookup::Lookup, plan::TypicalBatch, rebuild::Rebuild, scrub::Scrub};
 pub(crate) use self::{
     lookup::RECORDS_BYTES_MAX,
     scrub::{Finding, ScrubStep},
-    tail_cache::unpin_request,
 };
 use super::{
     LogEvent, ReadError, ReadRequest,
@@ -42,28 +31,26 @@ use super::{
     env::{Env, Pending},
     epoch_cache::EpochCache,
     retention::RetentionCheck,
-    scan::BatchMetadata,
     segment::FileKind,
-    segments::{BatchWrite, Segments},
+    segments::Segments,
     side_files::Failure,
+    tail::Tail,
 };
 use crate::{
     event::OfflineReason,
     id_ranges::DEAD_LETTER_READS,
     ids::Offset,
     planted::PlantedSet,
-    storage::{FetchReads, FileOp, OpResult, Owner, StorageFault, WriteData},
+    storage::{FetchReads, FileOp, OpResult, Owner, StorageFault},
 };
 
-/// The reads in progress, and the caches in front of the segments.
+/// The reads in progress.
 ///
-/// Invariant: each job has a read in flight or waits for an index rebuild.
+/// Invariant: each job has a read in flight or waits for an index rebuild or a segment write.
 #[derive(Debug, Default)]
 pub(super) struct Reader {
     jobs: BTreeMap<u64, Job>,
     next_job: u64,
-    tail_index: TailIndex,
-    tail_cache: TailCache,
     resume_points: Vec<ResumePoint>,
     typical_batch: TypicalBatch,
     /// The size of the largest batch that did not fit into a fetch's read; `None` before the first read.
@@ -97,6 +84,7 @@ pub(super) struct Source<'a> {
     env: Env<'a>,
     segments: &'a mut Segments,
     durability: &'a mut Durability,
+    tail: &'a mut Tail,
     epochs: &'a EpochCache,
     planted: PlantedSet,
 }
@@ -209,69 +197,17 @@ impl Reader {
         }
     }
 
-    pub(super) fn cache_batch(
-        &mut self,
-        facts: &BatchMetadata,
-        data: &WriteData,
-        planted: PlantedSet,
-    ) {
-        let offsets = facts.base..facts.next();
-        self.tail_cache
-            .push(offsets, data.head.as_slice(), &data.body, planted);
-    }
-
-    pub(super) fn index_batch(&mut self, env: &Env<'_>, facts: &BatchMetadata, write: &BatchWrite) {
-        let (segment, position) = (write.segment(), write.position());
-        let batch = Span {
-            base: facts.base,
-            next: facts.next(),
-            segment,
-            position,
-            size: facts.size,
-        };
-        self.tail_index.push(batch, env.planted);
-    }
-
-    pub(super) fn enable_tail_cache(&mut self, is_enabled: bool) {
-        self.tail_cache.set_enabled(is_enabled);
-    }
-
-    pub(super) fn drop_tail_cache(&mut self) {
-        self.tail_cache.clear();
-    }
-
-    pub(super) fn on_high_watermark(&mut self, offset: Offset) {
-        self.tail_cache.evict_below(offset);
-    }
-
     pub(super) fn on_segments_deleted(&mut self, first_remaining: Offset) {
-        self.tail_index.evict_below(first_remaining);
         self.resume_points
             .retain(|it| it.segment >= first_remaining);
     }
 
-    pub(super) fn truncate_caches(&mut self, end: Offset) {
-        self.tail_index.truncate(end);
-        self.tail_cache.truncate(end);
+    pub(super) fn truncate_resume_points(&mut self, end: Offset) {
         self.resume_points.retain(|it| it.offset <= end);
-    }
-
-    pub(super) fn clear_caches(&mut self) {
-        self.clear_tail_index();
-        self.tail_cache.clear();
-        self.clear_resume_points();
-    }
-
-    pub(super) fn clear_tail_index(&mut self) {
-        self.tail_index.clear();
     }
 
     pub(super) fn clear_resume_points(&mut self) {
         self.resume_points.clear();
-    }
-
-    pub(super) fn shrink(&mut self) {
-        self.tail_index = TailIndex::default();
     }
 
     /// An emptied map keeps its last chunk, which can be larger than the rest of the log's state.
@@ -281,14 +217,8 @@ impl Reader {
         }
     }
 
-    pub(super) const fn tail_cache_bytes(&self) -> usize {
-        self.tail_cache.size()
-    }
-
     /// Forgets all positions in the replaced segments, and returns the jobs that were reading them.
     fn on_segments_replaced(&mut self, replaced: &Range<Offset>) -> Vec<Job> {
-        self.tail_index.evict_below(replaced.end);
-        self.tail_cache.evict_below(replaced.end);
         self.resume_points
             .retain(|it| !replaced.contains(&it.segment));
         self.skip_scrub(replaced);
@@ -329,6 +259,12 @@ impl Reader {
             .jobs
             .iter()
             .filter(|(_, job)| job.segment() == base && is_waiting(job));
+        waiting.map(|(id, _)| *id).collect()
+    }
+
+    fn waiting_for_write(&self) -> Vec<u64> {
+        let waiting =
+            (self.jobs.iter()).filter(|it| matches!(it.1, Job::Fetch(_, fetch::Stage::Write)));
         waiting.map(|(id, _)| *id).collect()
     }
 

@@ -1,6 +1,6 @@
 //! Chooses the batches of a file range by their headers.
 
-use super::{Walk, range::Located, tail_index::Span};
+use super::{Walk, range::Located};
 use crate::{
     batch::BatchHeader,
     ids::Offset,
@@ -8,6 +8,7 @@ use crate::{
         RangeOptions, ReadRequest,
         offset_index::OffsetEntry,
         scan::{BatchMetadata, HEADER_BYTES, HEADER_LEN, is_crc_valid},
+        tail::Span,
     },
 };
 

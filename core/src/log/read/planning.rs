@@ -1,6 +1,6 @@
 //! Plans a fetch from positions: finds the file range of the batches that fit, and reads no records.
 //!
-//! The tail index answers for the newest batches. Otherwise the walk goes from an index entry to the first batch, jumps to the last
+//! The tail answers for the newest batches. Otherwise the walk goes from an index entry to the first batch, jumps to the last
 //! index entry that fits, and goes on to the first batch that does not. It reads only headers, unless the batches are small.
 
 use super::{
@@ -18,15 +18,16 @@ use crate::{
         offset_index::OffsetEntry,
         scan::HEADER_LEN,
         segment::{FileKind, Indexes},
+        tail::Positions,
     },
     storage::{FetchReads, Owner},
 };
 
-impl Reader {
-    /// Serves a request whose batches are in the tail index.
+impl Walker<'_> {
+    /// Serves a request whose batches are among the newest.
     pub(super) fn plan_in_tail(
         &self,
-        walker: &Walker<'_>,
+        positions: &Positions,
         log: Owner,
         request: &ReadRequest,
         options: RangeOptions,
@@ -39,22 +40,22 @@ impl Reader {
             ..
         } = *request;
         if options.listing.is_some()
-            || (options.hides_empty_batches && self.tail_index.may_have_empty_batches(offset))
+            || (options.hides_empty_batches && positions.may_have_empty_batches(offset))
         {
             return None;
         }
-        let span = self
-            .tail_index
-            .find(offset, limit, max_bytes, min_one_batch)?;
+        let span = positions.find(offset, limit, max_bytes, min_one_batch)?;
         let located = Located {
             span,
             empty_bytes: 0,
-            has_gaps: self.tail_index.may_have_gaps(offset),
+            has_gaps: positions.may_have_gaps(offset),
             is_zero_copy: span.next <= options.settled,
         };
-        walker.slice(log, located)
+        self.slice(log, located)
     }
+}
 
+impl Reader {
     pub(super) fn start_plan(
         &mut self,
         src: &mut Source<'_>,

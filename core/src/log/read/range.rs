@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use super::{Walker, tail_index::Span};
+use super::Walker;
 use crate::{
     ids::Offset,
-    log::{FetchSlice, segment::Handle},
+    log::{FetchSlice, segment::Handle, tail::Span},
     storage::{ExpectedBatches, FileRange, Owner, Part},
 };
 
@@ -78,7 +78,7 @@ impl FetchSlice {
                 range.batches.as_mut().expect("it is of a log").offsets = offsets;
                 Part::File(range)
             }
-            [Part::Bytes(whole) | Part::Downloaded(whole)] => Part::Downloaded(whole.slice(bytes)),
+            [Part::Bytes(whole) | Part::Cached(whole)] => Part::Cached(whole.slice(bytes)),
             _ => unreachable!("a listed or downloaded slice has one part"),
         }
     }

@@ -40,7 +40,10 @@ pub(super) fn confirm_and_scan(
     // An index that this process built and still holds was never read from a file.
     let segment = src.segments.find(lookup.segment);
     let is_stored = segment.is_some_and(|it| it.memory().is_none() || it.found_max != Some(-1));
-    let mut entries = entries.into_iter().flatten().filter(|_| is_stored);
+    // Neither was the entry of a batch that is not written yet.
+    let written_end = src.durability.written_end();
+    let mut entries =
+        (entries.into_iter().flatten()).filter(|it| is_stored && it.offset < written_end);
     match entries.next() {
         Some(entry) => confirm(reader, src, lookup, entry, Then::Scan(entries.next(), from)),
         None => reader.seek_offset(

@@ -464,7 +464,7 @@ impl Recovery {
             for segment in w.segments.split_off(0) {
                 self.remove_segment(w, segment);
             }
-            w.reader.clear_tail_index();
+            w.tail.truncate(Offset::MIN);
             self.end = w.segments.start();
         }
         if self.scan.only_verifies_end && !self.is_truncated && self.end == self.recovery_point {

@@ -111,7 +111,6 @@ impl Segments {
             return None;
         }
         let deleted: Vec<_> = self.list.drain(..count).collect();
-        durability.abandon_writes_below(self[0].base);
         producers.on_segments_deleted(self, end);
         let deletion = Deletion {
             segments: deleted.iter().map(|segment| segment.base).collect(),

@@ -136,7 +136,7 @@ impl Segment {
 }
 
 impl Segments {
-    /// If a `.log` file could not be created, returns the first write that depended on it.
+    /// If a `.log` file could not be created, returns the error.
     pub(in crate::log) fn on_opened(
         &mut self,
         env: &Env<'_>,
@@ -144,7 +144,7 @@ impl Segments {
         (base, kind): (Offset, FileKind),
         create: bool,
         result: Result<OpResult, StorageFault>,
-    ) -> Result<Option<(usize, StorageFault)>, Failure> {
+    ) -> Result<Option<StorageFault>, Failure> {
         // The segment may have been deleted meanwhile.
         let Some(segment) = self.find_mut(base) else {
             return Ok(None);
@@ -159,10 +159,7 @@ impl Segments {
         match kind {
             // The next operation on the index fails too, and then rewrites or rebuilds it.
             FileKind::OffsetIndex | FileKind::TimeIndex => Ok(None),
-            FileKind::Log if create => {
-                let write = durability.write_segments().position(|it| it == base);
-                Ok(write.map(|write| (write, fault)))
-            }
+            FileKind::Log if create => Ok(Some(fault)),
             FileKind::Log => Err(Failure::Offline(
                 env.path(base, kind),
                 None,

@@ -26,12 +26,12 @@ use super::{
     producers::Producers,
     scan::BatchMetadata,
     segment::{FileKind, Segment, index_batch},
+    tail::{Span, Unconfirmed},
     time_index::TIME_ENTRY_BYTES,
 };
 use crate::{
     event::Event,
     ids::{Offset, TopicPartition},
-    storage::{FileOp, FilePath, WriteData},
 };
 use deletion::Deletion;
 
@@ -48,29 +48,11 @@ pub(super) struct Segments {
     next_deletion: u64,
 }
 
-/// A submitted batch write, with the segment state to restore if it fails.
+/// The state of a segment to restore if an append fails.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct BatchWrite {
-    seq: u64,
-    segment: Offset,
-    position: u32,
-    size: u32,
+pub(super) struct Savepoint {
     index: IndexSavepoint,
     first_timestamp: Option<i64>,
-}
-
-impl BatchWrite {
-    pub(super) const fn seq(&self) -> u64 {
-        self.seq
-    }
-
-    pub(super) const fn segment(&self) -> Offset {
-        self.segment
-    }
-
-    pub(super) const fn position(&self) -> u32 {
-        self.position
-    }
 }
 
 impl Segments {
@@ -151,72 +133,63 @@ impl Segments {
         }
     }
 
-    /// Submits a batch to the active segment and indexes it.
-    pub(super) fn append(
-        &mut self,
-        env: &mut Env<'_>,
-        facts: &BatchMetadata,
-        data: WriteData,
-    ) -> BatchWrite {
+    /// Gives a batch its place in the active segment, and indexes it.
+    pub(super) fn append(&mut self, env: &mut Env<'_>, facts: &BatchMetadata) -> (Span, Savepoint) {
         let active = self.list.last_mut().expect("the append was prepared");
-        let file = active.log.id.expect("the active segment is open");
-        let (segment, position) = (active.base, active.size);
+        let span = Span {
+            base: facts.base,
+            next: facts.next(),
+            segment: active.base,
+            position: active.size,
+            size: facts.size,
+        };
         let first_timestamp = active.first_timestamp;
-        let at = u64::from(position);
-        let id = env
-            .storage
-            .submit(env.owner, FileOp::Write { file, at, data });
-        active.size = position.saturating_add(facts.size);
+
+        active.size = span.position.saturating_add(facts.size);
         active.last_write = Some(env.now.wall);
-        if position == 0 {
+        if span.position == 0 {
             active.first_timestamp = Some(facts.max_timestamp);
         }
+
         let index = active
             .memory_mut()
             .expect("the active segment's indexes are in memory");
-        let write = BatchWrite {
-            seq: id.seq,
-            segment,
-            position,
-            size: facts.size,
+        let savepoint = Savepoint {
             index: index.savepoint(),
             first_timestamp,
         };
-        index_batch(index, facts, position, env.config);
+        index_batch(index, facts, span.position, env.config);
         active.maybe_write_index_chunk(env);
-        write
+        (span, savepoint)
     }
 
-    pub(super) fn on_written(&mut self, write: &BatchWrite) {
+    pub(super) fn on_written(&mut self, base: Offset, end_position: u32) {
         let segment = self
-            .find_mut(write.segment)
+            .find_mut(base)
             .expect("a removed segment's writes are abandoned");
-        segment.written = write.position.saturating_add(write.size);
-        assert!(
-            segment.written <= segment.size,
-            "a write exceeds its segment"
-        );
+        assert!(end_position <= segment.size, "a write exceeds its segment");
+        segment.written = end_position;
     }
 
-    /// Truncates the segment and its indexes to before a failed write. Returns the segment's path.
-    pub(super) fn undo_write(&mut self, env: &mut Env<'_>, write: &BatchWrite) -> FilePath {
+    /// Truncates the segment and its indexes to before a failed append.
+    pub(super) fn roll_back(&mut self, env: &mut Env<'_>, failed: &Unconfirmed) {
+        let Span { position, .. } = failed.span;
         let segment = self
-            .find_mut(write.segment)
+            .find_mut(failed.span.segment)
             .expect("a removed segment's writes are abandoned");
-        segment.size = write.position;
-        segment.written = segment.written.min(write.position);
+        segment.size = position;
+        segment.first_timestamp = failed.savepoint.first_timestamp;
 
-        segment.first_timestamp = write.first_timestamp;
         let (offsets, times) = segment
             .memory_mut()
-            .map_or((None, None), |index| index.restore(write.index));
-        let lens = [Some(u64::from(write.position)), offsets, times];
-        for (kind, len) in FileKind::ALL.into_iter().zip(lens) {
+            .map_or((None, None), |index| index.restore(failed.savepoint.index));
+        // Nothing was written behind a reservation, and the file may not even reach it.
+        let batches = (!failed.is_reserved).then_some(u64::from(position));
+        for (kind, len) in FileKind::ALL.into_iter().zip([batches, offsets, times]) {
             if let Some(len) = len {
                 segment.truncate_file(env, kind, len);
             }
         }
-        segment.path(env.dir, FileKind::Log)
     }
 
     /// Removes the segments after the one at `base`, newest first.

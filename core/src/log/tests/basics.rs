@@ -288,7 +288,7 @@ fn truncatable_records_are_never_sent_from_their_pages() {
                 let request = ReadRequest {
                     form: ReadForm::Range(RangeOptions {
                         settled,
-                        takes_cached: true,
+                        memory_bytes_max: u32::MAX,
                         ..RangeOptions::default()
                     }),
                     max_bytes: 500,

@@ -180,12 +180,15 @@ impl Disk {
             FileOp::List { dir } => self.list(dir),
             FileOp::CreateDir { dir } => self.create_dir(dir),
             FileOp::Open { file, path, create } => self.open_file(*file, path, *create),
-            FileOp::Write { file, at, data } => {
+            FileOp::Write { file, .. } | FileOp::Reserve { file, .. }
                 if let Some(prefix) = self.full
-                    && self.inode(*file)?.path.starts_with(prefix)
-                {
-                    return Err(fault(FaultKind::NoSpace));
-                }
+                    && self.inode(*file)?.path.starts_with(prefix) =>
+            {
+                Err(fault(FaultKind::NoSpace))
+            }
+            FileOp::Reserve { .. } => Ok(OpResult::Done),
+            FileOp::WriteMany { .. } => self.perform(&op.clone().joined(), submitted),
+            FileOp::Write { file, at, data } => {
                 self.writes += 1;
                 let mut bytes = data.head.as_slice().to_vec();
                 bytes.extend_from_slice(&data.body);

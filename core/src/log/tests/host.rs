@@ -216,7 +216,7 @@ impl Host {
             return;
         }
         let mut set = FlushSet::default();
-        let Some(flush) = self.log.flush_set(&mut set) else {
+        let Some(flush) = self.log.flush_set(&mut self.queue, &mut set) else {
             return;
         };
         let id = self.queue.submit(Owner(99), set.into_op());
@@ -347,7 +347,7 @@ impl Host {
 /// The form of a consumer's read of committed records.
 pub(crate) const RANGE: ReadForm = ReadForm::Range(RangeOptions {
     settled: Offset::MAX,
-    takes_cached: false,
+    memory_bytes_max: 0,
     hides_empty_batches: false,
     listing: None,
 });

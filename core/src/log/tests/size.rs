@@ -221,7 +221,7 @@ impl Reader {
         let slice = self.fetch(offset);
         assert_eq!(slice.base_offset, offset);
         let sent = slice.parts.iter().map(|part| match part {
-            Part::Bytes(_) | Part::Downloaded(_) => 0,
+            Part::Bytes(_) | Part::Cached(_) => 0,
             Part::File(range) => u64::from(range.len),
         });
         let sent: u64 = sent.sum();

@@ -1,10 +1,10 @@
 //! The journal: one fsync makes the small appends of many logs durable.
 //!
-//! A commit copies batches that are already in their segments' page cache into one record of a ring file, and fsyncs only that
-//! file. After a crash, [`JournalReplay`] writes them to their segments again before any log opens.
+//! A commit copies batches from the tails of their logs into one record of a ring file, and fsyncs only that file. After a crash,
+//! [`JournalReplay`] writes them to their segments before any log opens.
 //!
-//! A checkpoint frees space. It waits until the host has fsynced the segments of the records so far, and then durably retires
-//! those records in the header. Until then the journal *holds* their logs, and a held segment must not be truncated, replaced or
+//! A checkpoint frees space. It waits until the host has written and fsynced the segments of the records so far, and then durably
+//! retires those records in the header. Until then the journal *holds* their logs, and a held segment must not be truncated, replaced or
 //! created again: a replay would undo that.
 
 mod format;
@@ -24,7 +24,7 @@ use std::{
 pub use self::replay::{JournalReplay, Replayed};
 use self::{
     format::{Header, RECORD_HEADER_BYTES},
-    record::{OpenRecord, SealedRecord},
+    record::OpenRecord,
     ring::Ring,
 };
 use super::files::JOURNAL;
@@ -187,21 +187,15 @@ impl<K: Ord + Copy> Journal<K> {
             return;
         }
         let extent = self.ring.push(self.record.len());
-        let (salt, leaves_reserve) = (self.config.salt, extent.grows_file);
-        match self.record.seal(salt, self.next_sequence, extent.len) {
-            SealedRecord::Whole(body) => {
-                let data = WriteData {
-                    leaves_reserve,
-                    ..WriteData::from_body(body)
-                };
-                self.write(storage, Round::Commit, extent.at, data);
-            }
-            SealedRecord::Pieces(pieces) => {
-                let (file, at) = (self.file.expect("the file is open"), extent.at as u64);
-                let id = storage.submit_record(self.owner, file, at, leaves_reserve, pieces);
-                self.state = State::Writing(id, Round::Commit);
-            }
-        }
+        let mut parts = (self.record).seal(self.config.salt, self.next_sequence, extent.len);
+        parts[0].leaves_reserve = extent.grows_file;
+        let write = FileOp::WriteMany {
+            file: self.file.expect("the file is open"),
+            at: extent.at as u64,
+            parts,
+            bypasses_cache: true,
+        };
+        self.state = State::Writing(storage.submit(self.owner, write), Round::Commit);
         self.next_sequence += 1;
     }
 
@@ -222,7 +216,6 @@ impl<K: Ord + Copy> Journal<K> {
 
     pub(crate) fn release_all(&mut self) {
         self.is_checkpoint_wanted |= !self.logs.is_empty();
-        self.record.free_spare();
     }
 
     /// Returns the next logs whose segments a checkpoint needs fsynced. Begins a checkpoint if one is due.
@@ -359,7 +352,6 @@ impl<K: Ord + Copy> Journal<K> {
         self.ring.retire(checkpoint.next_position);
         if self.logs.is_empty() {
             self.has_gap = false;
-            self.record.free_spare();
         }
         JournalEvent::Retired(checkpoint.logs.into_keys().collect())
     }
@@ -367,11 +359,7 @@ impl<K: Ord + Copy> Journal<K> {
     fn write_header(&mut self, storage: &mut StorageQueue, round: Round, first: u64) {
         let salt = self.config.salt;
         let data = WriteData::from_body(Header { salt, first }.encode());
-        self.write(storage, round, 0, data);
-    }
-
-    fn write(&mut self, storage: &mut StorageQueue, round: Round, at: usize, data: WriteData) {
-        let (file, at) = (self.file.expect("the file is open"), at as u64);
+        let (file, at) = (self.file.expect("the file is open"), 0);
         let id = storage.submit(self.owner, FileOp::Write { file, at, data });
         self.state = State::Writing(id, round);
     }

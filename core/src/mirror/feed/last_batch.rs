@@ -19,7 +19,7 @@ impl LastBatch {
     pub(super) fn of(slice: &FetchSlice, wants_digest: bool) -> Option<Self> {
         let mut parts = slice.parts.iter().map(|part| match part {
             Part::Bytes(bytes) => &bytes[..],
-            Part::File(_) | Part::Downloaded(_) => unreachable!("the read asked for bytes"),
+            Part::File(_) | Part::Cached(_) => unreachable!("the read asked for bytes"),
         });
         let whole = wants_digest.then(|| Vec::from_iter(parts.clone()).concat());
         Some(Self {

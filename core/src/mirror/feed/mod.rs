@@ -306,7 +306,7 @@ impl Feed {
     /// Returns the size of the responses that wait for the disk.
     pub(super) fn unwritten_bytes(&self, host: &Host<'_, '_>) -> usize {
         self.progress
-            .bytes_above(self.partition(host).log().written_end())
+            .bytes_above(self.partition(host).log().stored_end())
     }
 
     /// Returns whether a change of the local replica may allow a request.
@@ -355,7 +355,7 @@ impl Feed {
         let end = log.end();
         if log.start() == end {
             (self.stage, self.last_batch) = (Stage::Start, None);
-        } else if log.written_end() == end {
+        } else if log.readable_end() == end {
             let id = ReadId(host.shared.next_id());
             let request = ReadRequest {
                 offset: end - 1,

@@ -418,11 +418,13 @@ pub(super) fn ordering_key(paths: &mut BTreeMap<FileId, String>, op: &FileOp) ->
             Some(path.relative().to_owned())
         }
         FileOp::Write { file, .. }
+        | FileOp::WriteMany { file, .. }
         | FileOp::Read { file, .. }
         | FileOp::Truncate { file, .. }
         | FileOp::Close { file } => paths.get(file).cloned(),
         FileOp::Remove { path } => Some(path.relative().to_owned()),
         FileOp::List { .. }
+        | FileOp::Reserve { .. }
         | FileOp::CreateDir { .. }
         | FileOp::Sync { .. }
         | FileOp::Rename { .. }

@@ -121,7 +121,7 @@ fn joined(parts: &[Part]) -> Bytes {
         .iter()
         .filter_map(|part| match part {
             Part::Bytes(bytes) => Some(bytes),
-            Part::File(_) | Part::Downloaded(_) => None,
+            Part::File(_) | Part::Cached(_) => None,
         })
         .collect();
     match bytes.as_slice() {

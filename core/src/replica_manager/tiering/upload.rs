@@ -297,7 +297,7 @@ impl Upload {
     fn on_slice(&mut self, partitions: &mut Partitions, slice: &FetchSlice) {
         let parts = slice.parts.iter().map(|part| match part {
             Part::Bytes(bytes) => bytes.clone(),
-            Part::File(_) | Part::Downloaded(_) => unreachable!("the read asked for bytes"),
+            Part::File(_) | Part::Cached(_) => unreachable!("the read asked for bytes"),
         });
         let mut parts: Vec<Bytes> = parts.collect();
         let mut end = slice.next_offset;

@@ -149,7 +149,7 @@ impl Partition {
             head: *batch.head(),
             body: batch.body().clone(),
         };
-        // The request leaves the memory budget with its response, while the tail cache waits for the followers.
+        // The request leaves the memory budget with its response, while the tail waits for the followers.
         if acks != Acks::All && leadership.followers().next().is_some() {
             unpin_request(&mut batch.body);
         }

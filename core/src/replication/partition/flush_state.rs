@@ -25,7 +25,7 @@ pub(super) struct FlushState {
 impl FlushState {
     /// Returns whether `flush.messages` records are unflushed. As in Kafka, acknowledgements then wait for the fsync.
     pub(super) fn is_full(log: &Log, settings: &TopicSettings) -> bool {
-        log.written_end() - log.flushed_end() >= settings.log.flush_messages
+        log.readable_end() - log.flushed_end() >= settings.log.flush_messages
     }
 
     /// Requests an fsync if one is due, or if a response `is_waiting` for it.
@@ -41,7 +41,7 @@ impl FlushState {
         let covered = self.in_flight.unwrap_or_else(|| log.flushed_end());
         if settings.flush_policy == FlushPolicy::Durable
             || !log.is_open()
-            || log.written_end() <= covered
+            || log.readable_end() <= covered
         {
             self.oldest = None;
             return;

@@ -397,7 +397,7 @@ impl Partition {
 
     /// Advances the log start to the leader's, as DeleteRecords requires, but deletes only committed records.
     fn follow_log_start(&mut self, leader: &FetchedPartition, effects: &mut Effects) {
-        let committed = leader.high_watermark.min(self.log.written_end());
+        let committed = leader.high_watermark.min(self.log.readable_end());
         let start = leader.log_start.min(committed.max(self.high_watermark));
         if start > self.log.start() {
             self.checkpoints

@@ -5,10 +5,10 @@ use std::{
     mem::take,
 };
 
-use super::{Partition, PartitionState};
+use super::{Partition, PartitionState, tail_budget::TailBudget};
 use crate::{
     ids::TopicPartition,
-    log::{Log, LogContext, PendingCommit, PendingFlush},
+    log::{Log, LogContext, PendingCommit, PendingFlush, TailPolicy},
     logdir::{Flusher, Journal, JournalConfig, JournalEvent},
     planted::PlantedSet,
     replication::{Effects, SlotId},
@@ -74,18 +74,24 @@ impl GroupCommit {
             .get_or_insert_with(|| Journal::new(owner, config()));
     }
 
-    pub(crate) fn before_step(&self, partition: &mut Partition) {
+    pub(crate) fn before_step(&self, partition: &mut Partition, tails: &TailBudget, now: Instant) {
         let is_used = partition.is_durable() && !self.is_closing;
         let journal = self.journal.as_ref().filter(|_| is_used);
-        let limit = journal.map_or(0, Journal::append_bytes_max);
-        partition.log.journal_tail_mut().set_limit(limit);
+        let tail = partition.log.tail_mut();
+        tail.set_policy(TailPolicy {
+            journal_bytes_max: journal.map_or(0, Journal::append_bytes_max),
+            bypasses_cache: tails.is_fast(now) && !tail.has_file_reader(now),
+        });
     }
 
     pub(crate) fn after_step(&mut self, slot: SlotId, partition: &Partition, is_dirty: bool) {
-        if is_dirty && partition.log.journal_tail().bytes() == 0 {
-            self.flusher.mark_dirty(slot);
-        } else if is_dirty {
+        if is_dirty && partition.log.may_use_journal() {
             self.enqueue(slot);
+        } else if is_dirty {
+            self.flusher.mark_dirty(slot);
+        }
+        if partition.log.is_flush_due() {
+            self.flusher.mark_dirty(slot);
         }
         if partition.log.journal_delays_compaction() {
             self.awaits_release(slot);
@@ -156,8 +162,12 @@ impl GroupCommit {
         self.checkpoint();
     }
 
-    /// Returns the size of the batches that the logs no longer keep in memory.
-    pub(crate) fn submit(&mut self, storage: &mut StorageQueue, slots: &mut Slots) -> usize {
+    pub(crate) fn submit(
+        &mut self,
+        storage: &mut StorageQueue,
+        slots: &mut Slots,
+        tails: &mut TailBudget,
+    ) {
         while let Some(logs) = self.journal.as_mut().map(Journal::poll_checkpoint)
             && !logs.is_empty()
         {
@@ -165,38 +175,46 @@ impl GroupCommit {
                 self.await_segments(slot, get(slots, slot).as_deref());
             }
         }
-        let released = self.submit_journal(storage, slots);
-        self.flusher
-            .submit(storage, |slot, set| get(slots, slot)?.flush_set(set));
-        released
+        self.submit_journal(storage, slots, !tails.is_exceeded());
+
+        self.flusher.submit(storage, |slot, storage, set| {
+            let partition = get(slots, slot)?;
+            let flush = partition.flush_set(storage, set);
+            tails.count(slot, partition.log.tail().usage());
+            // The fsync leaves out the batches that arrived during its write.
+            if flush.is_some()
+                && partition.is_durable()
+                && partition.log.stored_end() < partition.log.readable_end()
+            {
+                self.after_fsync.insert(slot);
+            }
+            flush
+        });
     }
 
-    fn submit_journal(&mut self, storage: &mut StorageQueue, slots: &mut Slots) -> usize {
+    /// Without `has_memory`, acknowledgements wait for the segment writes, which slows the producers down.
+    fn submit_journal(&mut self, storage: &mut StorageQueue, slots: &mut Slots, has_memory: bool) {
         let Some(journal) = &mut self.journal else {
-            return 0;
+            return;
         };
         journal.retire(storage);
         if journal.is_busy() {
-            return 0;
+            return;
         }
-        let mut released = 0;
         self.committing.reserve(self.queue.len());
         while let Some(slot) = self.queue.pop_front() {
             let log = get(slots, slot).map(|partition| &mut partition.log);
             let entry = log.as_deref().and_then(Log::journal_entry);
             let is_alone =
                 self.queue.is_empty() && self.committing.is_empty() && self.flusher.has_only(slot);
-            match entry.filter(|_| !self.is_closing) {
+            match entry.filter(|_| has_memory && !self.is_closing) {
                 Some(entry) if is_alone && entry.size() > LONE_BYTES_MAX => {
                     self.flusher.mark_dirty(slot)
                 }
                 Some(entry) if journal.fits(entry.directory, entry.size()) => {
-                    let first_held = journal.add(slot, &entry);
-                    released += entry.size();
-                    let commit = entry.pending();
-                    let tail = log.expect("it has an entry").journal_tail_mut();
-                    tail.on_submitted(commit);
-                    tail.set_first_held(Some(first_held));
+                    let (first_held, commit) = (journal.add(slot, &entry), entry.pending());
+                    log.expect("it has an entry")
+                        .on_journal_entry_taken(first_held);
                     self.committing.push((slot, commit));
                 }
                 Some(_) if !self.committing.is_empty() => {
@@ -207,6 +225,7 @@ impl GroupCommit {
                     journal.open(storage);
                     self.flusher.mark_dirty(slot);
                 }
+                None if log.as_deref().is_some_and(Log::needs_no_commit) => {}
                 // Marking it dirty now would keep a busy log out of the journal for good.
                 None if self.flusher.is_busy(slot) => drop(self.after_fsync.insert(slot)),
                 None => self.flusher.mark_dirty(slot),
@@ -214,7 +233,6 @@ impl GroupCommit {
             self.is_queued[slot.as_usize()] = false;
         }
         journal.commit(storage);
-        released
     }
 
     /// An error is fatal for the log directory. With `retries`, as in the planted bug B43, a failed fsync is repeated instead.
@@ -261,7 +279,7 @@ impl GroupCommit {
                 for slot in logs {
                     let held = self.journal.as_ref().and_then(|it| it.first_held(slot));
                     if let Some(partition) = get(slots, slot) {
-                        partition.log.journal_tail_mut().set_first_held(held);
+                        partition.log.tail_mut().set_first_held(held);
                     }
                     if held.is_none() {
                         names.extend(self.unlinked.remove(&slot));

@@ -19,10 +19,10 @@ impl Partition {
             visible.is_sorted(),
             "HWSound: {name} has [log start, high watermark, log end] {visible:?}"
         );
-        let stored = [log.flushed_end(), log.written_end(), log.end()];
+        let stored = [log.flushed_end(), log.readable_end(), log.end()];
         assert!(
             stored.is_sorted(),
-            "HWSound: {name} has [flushed, written, log end] {stored:?}"
+            "HWSound: {name} has [flushed, readable, log end] {stored:?}"
         );
         let epochs = log.epoch_entries();
         assert!(

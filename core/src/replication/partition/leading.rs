@@ -149,7 +149,7 @@ impl Partition {
     pub(super) fn advance_leader(&mut self, log: &LogContext<'_>, effects: &mut Effects) {
         let stored_end = self.stored_end(log.planted);
         let view = self.view(log.now.instant, log.planted);
-        let end = self.log.written_end();
+        let end = self.log.readable_end();
         let Role::Leading(leadership, _) = &mut self.role else {
             return;
         };

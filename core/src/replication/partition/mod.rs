@@ -15,7 +15,7 @@ mod opening;
 mod removal;
 mod scrubbing;
 mod staleness;
-pub(super) mod tail_caches;
+pub(super) mod tail_budget;
 pub(crate) mod tiers;
 mod truncated_tail;
 mod truncation_guard;
@@ -44,7 +44,7 @@ use crate::{
         FlushSet, Log, LogContext, LogEvent, LookupOutcome, LookupTarget, PendingFlush, ReadId,
         ReadOutcome, ReadRequest,
     },
-    storage::{Completion, FaultKind, StorageFault},
+    storage::{Completion, FaultKind, StorageFault, StorageQueue},
     time::Timestamp,
 };
 
@@ -224,12 +224,21 @@ impl Partition {
         self.settle(log, effects);
     }
 
-    /// Adds the files that need an fsync to make all written records durable.
-    pub(crate) fn flush_set(&mut self, set: &mut FlushSet) -> Option<PendingFlush> {
-        let flush = self.log.flush_set(set);
+    /// Adds the files that need an fsync to make all readable records durable.
+    pub(crate) fn flush_set(
+        &mut self,
+        storage: &mut StorageQueue,
+        set: &mut FlushSet,
+    ) -> Option<PendingFlush> {
+        let flush = self.log.flush_set(storage, set);
         let end = flush.map(|_| self.log.written_end());
         self.flush.on_submitted(end);
         flush
+    }
+
+    /// Frees the tail's memory, and with it the requests that its batches are slices of.
+    pub(crate) fn release_tail(&mut self, log: &mut LogContext<'_>) {
+        self.log.release_tail(log.storage);
     }
 
     /// Handles the completed fsync of a flush set.
@@ -402,7 +411,7 @@ impl Partition {
     fn on_log_event(&mut self, log: &mut LogContext<'_>, event: LogEvent, effects: &mut Effects) {
         match event {
             LogEvent::Opened { .. } => self.on_opened(log, effects),
-            LogEvent::Written { .. } => {
+            LogEvent::Readable { .. } => {
                 self.handover.on_written();
                 // A follower fetches again only once the whole response is stored, so a partial fsync gains nothing.
                 let is_part = self.following().is_some() && self.is_writing();
@@ -491,7 +500,7 @@ impl Partition {
     }
 
     fn is_writing(&self) -> bool {
-        self.log.written_end() < self.log.end()
+        self.log.readable_end() < self.log.end()
     }
 
     /// Returns whether a clean shutdown has fixed the log end offset, so that no append may follow.

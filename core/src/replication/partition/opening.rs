@@ -80,7 +80,7 @@ impl Partition {
         let checkpointed = self.checkpoints.high_watermark();
         let undisputed_end = self.log.undisputed_end();
         self.high_watermark = checkpointed
-            .min(self.log.written_end())
+            .min(self.log.readable_end())
             .min(undisputed_end)
             .max(self.log.start());
         if checkpointed > self.log.end() {

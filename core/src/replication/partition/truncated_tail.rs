@@ -249,7 +249,7 @@ impl Partition {
         for part in &slice.parts {
             match part {
                 Part::Bytes(bytes) => body.extend_from_slice(bytes),
-                Part::File(_) | Part::Downloaded(_) => unreachable!("the read asked for bytes"),
+                Part::File(_) | Part::Cached(_) => unreachable!("the read asked for bytes"),
             }
         }
         let (file, at) = (backup.file.expect("the file is open"), backup.position);

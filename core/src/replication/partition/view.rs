@@ -105,7 +105,8 @@ impl Partition {
                 self.log.flushed_end()
             }
             FlushPolicy::Replicated if self.awaits_flush() => self.log.flushed_end(),
-            FlushPolicy::Durable | FlushPolicy::Replicated => self.log.written_end(),
+            FlushPolicy::Replicated => self.log.stored_end(),
+            FlushPolicy::Durable => self.log.readable_end(),
         }
     }
 

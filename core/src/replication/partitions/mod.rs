@@ -23,7 +23,7 @@ use super::{
     Stragglers, TopicSlots,
     partition::{
         group_commit::{Durable, GroupCommit},
-        tail_caches::TailCaches,
+        tail_budget::TailBudget,
     },
 };
 use crate::{
@@ -77,7 +77,7 @@ pub struct Partitions {
     catch_up: Option<stopping::CatchUp>,
     stragglers: Stragglers,
     config: ReplicationConfig,
-    tail_caches: TailCaches,
+    tails: TailBudget,
     remote: remote::Remote,
 }
 
@@ -102,14 +102,14 @@ impl Partitions {
             catch_up: None,
             stragglers: Stragglers::default(),
             config: ReplicationConfig::default(),
-            tail_caches: TailCaches::new(MemoryBudget::DEFAULT, PlantedSet::NONE),
+            tails: TailBudget::new(MemoryBudget::DEFAULT, PlantedSet::NONE),
             remote: remote::Remote::new(MemoryBudget::DEFAULT, PlantedSet::NONE),
         }
     }
 
     pub(crate) fn within(mut self, memory: MemoryBudget, planted: PlantedSet) -> Self {
         self.recovery_memory = RecoveryMemory::new(memory, planted);
-        self.tail_caches = TailCaches::new(memory, planted);
+        self.tails = TailBudget::new(memory, planted);
         self.remote = remote::Remote::new(memory, planted);
         self
     }
@@ -274,6 +274,7 @@ impl Partitions {
     /// Runs the timers of the partitions whose deadline has passed. [`Self::deadline`] stays in the past while some are left.
     pub fn on_timeout(&mut self, context: &mut Context<'_>) {
         self.group_commit.on_timeout(context.now.instant);
+        (self.tails).on_timeout(context.storage, &mut self.slots, context.now.instant);
         self.retry_remote_reads(context.now.instant);
         self.end_probations(context);
         self.continue_catch_up(context);
@@ -297,10 +298,11 @@ impl Partitions {
         }
     }
 
-    /// Submits a group commit of everything that was written and must be durable.
+    /// Submits a group commit of everything that must be durable, and the segment writes that free memory.
     pub fn flush(&mut self, storage: &mut StorageQueue) {
-        let released = self.group_commit.submit(storage, &mut self.slots);
-        self.tail_caches.release(released);
+        self.group_commit
+            .submit(storage, &mut self.slots, &mut self.tails);
+        self.tails.make_room(storage, &mut self.slots);
     }
 
     /// Handles the completion of a group commit.
@@ -431,6 +433,7 @@ impl Partitions {
             (!self.changed_brokers.is_empty()).then_some(Instant::ORIGIN),
             self.catch_up_deadline(),
             self.group_commit.deadline(),
+            self.tails.deadline(),
             self.remote.deadline(),
             self.stragglers.deadline()
         )

@@ -34,17 +34,16 @@ impl Partitions {
             events: &mut self.step.log_events,
             planted: context.planted,
         };
-        let cached = partition.log().tail_cache_bytes();
-        self.group_commit.before_step(partition);
+        self.group_commit
+            .before_step(partition, &self.tails, context.now.instant);
         let result = step(partition, &mut log, &mut self.step.effects);
         let is_opening = partition.log().state() == LogState::Opening;
         (self.recovery_memory).after_step(context.storage, first_op, is_opening);
-        self.end_step(context, slot, cached);
+        self.end_step(context, slot);
         Some(result)
     }
 
-    /// `cached` is the size of the partition's tail cache before the step.
-    fn end_step(&mut self, context: &mut Context<'_>, slot: SlotId, cached: usize) {
+    fn end_step(&mut self, context: &mut Context<'_>, slot: SlotId) {
         let entry = &mut self.slots[slot.as_usize()];
         let partition = entry.as_mut().expect("the step has just run");
         let effects = &mut self.step.effects;
@@ -52,7 +51,8 @@ impl Partitions {
             self.step.log_events.clear();
         }
         let is_gone = take(&mut effects.gone);
-        self.tail_caches.update(partition, cached, is_gone);
+        let usage = (!is_gone).then(|| partition.log().tail().usage());
+        (self.tails).after_step(slot, usage.unwrap_or_default(), context.now.instant);
         self.group_commit
             .after_step(slot, partition, take(&mut effects.dirty));
         if let Some(catch_up) = &mut self.catch_up {

@@ -20,7 +20,6 @@ use seedlog_core::{
     broker::{Broker, Call, Effect},
     ids::{TopicName, TopicPartition},
     recording::{Digest, Entry, ReadError, Reader},
-    storage::RecordBuffer,
     time::Now,
 };
 use seedlog_server::{
@@ -211,7 +210,6 @@ fn replay(args: &ReplayArgs, file: &Path) -> Result<bool, Failure> {
         start,
         moment: Moment::default(),
         digest: Digest::default(),
-        record_buffer: RecordBuffer::default(),
         exchanges,
         follower,
         has_stopped: false,
@@ -264,7 +262,6 @@ struct Replay<'a> {
     start: Now,
     moment: Moment,
     digest: Digest,
-    record_buffer: RecordBuffer,
     /// Only if requests are listed or a record is followed.
     exchanges: Option<Exchanges>,
     follower: Option<Follower>,
@@ -365,7 +362,6 @@ impl Replay<'_> {
             follower.on_state(self.moment, &self.broker);
         }
         while let Some(effect) = self.broker.poll_effect() {
-            let effect = effect.assemble(&mut self.record_buffer);
             self.digest.add_effect(&effect);
             self.has_stopped |= matches!(effect, Effect::Stopped);
 

@@ -511,6 +511,7 @@ fn limits(settings: &StaticConfig) -> Limits {
             .and_then(|millis| u64::try_from(millis).ok())
             .map(Duration::from_millis),
         partial_bytes_max: MemoryBudget::request_limit(settings),
+        tail_bytes_max: MemoryBudget::of(settings).tails(),
         listeners_of_nodes: Vec::new(),
         listeners_of_controllers: Vec::new(),
     }

@@ -32,7 +32,7 @@ pub(super) fn correlation_id(response: &Frame) -> Option<i32> {
         Frame::Whole(bytes) => bytes,
         Frame::Parts(parts) => match parts.first()? {
             Part::Bytes(bytes) => bytes,
-            Part::File(_) | Part::Downloaded(_) => return None,
+            Part::File(_) | Part::Cached(_) => return None,
         },
     };
     Some(i32::from_be_bytes(*head.get(4..)?.first_chunk()?))

@@ -76,6 +76,13 @@ impl Copying {
         self.threads.is_some()
     }
 
+    /// Counts a write that a worker is to get, unless other threads hold too many descriptors already.
+    pub(super) const fn try_begin_write(&mut self) -> bool {
+        let has_room = self.writes_in_flight < self.writes_in_flight_max;
+        self.writes_in_flight += has_room as usize;
+        has_room
+    }
+
     /// Returns whether a copy of this size goes to a thread.
     pub(super) fn takes(&self, bytes: usize) -> bool {
         (self.threads.as_ref()).is_some_and(|threads| bytes >= threads.bytes_min)
@@ -109,9 +116,10 @@ impl Files {
                 && (self.pending.file().is_some() || !self.copying.staged.is_empty()))
     }
 
-    /// Returns the size of the writes that other threads have, or that wait for those threads.
-    pub(crate) const fn write_backlog(&self) -> usize {
-        self.copying.bytes_in_flight + self.waiting_write_bytes
+    /// Returns the size of the writes that other threads have or that wait for them, and of the reservations beyond their budget.
+    pub(crate) const fn write_backlog(&self, reserved_bytes_max: usize) -> usize {
+        let unbudgeted = self.reserve.promised.saturating_sub(reserved_bytes_max);
+        self.copying.bytes_in_flight + self.waiting_write_bytes + unbudgeted
     }
 
     /// Adds the pending writes to the next job.
@@ -184,25 +192,34 @@ impl Files {
             Copied::Writes {
                 files,
                 bytes,
-                mut completions,
+                completions,
             } => {
-                self.copying.writes_in_flight -= files.len();
                 self.copying.bytes_in_flight -= bytes;
-                completed.append(&mut completions);
-                for file in &files {
-                    if let Some(entry) = self.table.entry(*file) {
-                        // An fsync that began meanwhile does not cover this write.
-                        entry.written();
-                        entry.order.end_write();
-                    }
-                }
-                for file in files {
-                    self.start_waiting(file, completed);
-                }
-                self.write_pending(completed);
+                self.on_writes_ended(files, completions, completed);
             }
             Copied::Read(read, result) => self.on_cached_read(read, result, completed),
         }
+    }
+
+    pub(super) fn on_writes_ended(
+        &mut self,
+        files: Vec<FileId>,
+        mut completions: Vec<Completion>,
+        completed: &mut Vec<Completion>,
+    ) {
+        self.copying.writes_in_flight -= files.len();
+        completed.append(&mut completions);
+        for file in &files {
+            if let Some(entry) = self.table.entry(*file) {
+                // An fsync that began meanwhile does not cover this write.
+                entry.written();
+                entry.order.end_write();
+            }
+        }
+        for file in files {
+            self.start_waiting(file, completed);
+        }
+        self.write_pending(completed);
     }
 
     fn on_cached_read(

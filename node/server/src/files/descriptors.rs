@@ -5,7 +5,7 @@ use std::{
     io,
     ops::Deref,
     sync::{
-        Arc, Once,
+        Arc, Once, OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
     thread,
@@ -23,6 +23,7 @@ pub(crate) struct OpenFile {
     file: File,
     count: Arc<AtomicUsize>,
     protected: Once,
+    direct: OnceLock<Option<File>>,
 }
 
 impl OpenFile {
@@ -32,7 +33,16 @@ impl OpenFile {
             file,
             count: Arc::clone(count),
             protected: Once::new(),
+            direct: OnceLock::new(),
         })
+    }
+
+    /// Returns a second descriptor, for direct I/O. It stays open outside the budget, so only the journal has one.
+    pub(super) fn direct(&self) -> Option<&File> {
+        (self
+            .direct
+            .get_or_init(|| crate::sys::open_direct(&self.file)))
+        .as_ref()
     }
 
     /// Keeps the content readable after a deletion, until this descriptor is closed.

@@ -2,7 +2,8 @@
 //!
 //! Non-blocking operations complete on the event loop: open, buffered write, cached read, truncate, rename and list. The loop
 //! defers directory operations, and the writes of a long turn, to later turns before it submits them here (`shard::deferred`).
-//! Workers run fsyncs, journal commits, uncached reads and directory removals, and a busy node's I/O threads take the large
+//! Workers run fsyncs, journal commits, large segment writes, uncached reads and directory removals,
+//! and a busy node's I/O threads take the large
 //! writes and cached reads. Operations on a file keep their order: a change waits for another thread's read of the same bytes. An
 //! fsync is unordered: it covers the writes completed before its submission, and delays no later write.
 //!
@@ -24,6 +25,7 @@ mod descriptors;
 mod directories;
 mod fault;
 pub mod file_system;
+mod gathering;
 pub mod imported;
 mod journal;
 mod lock;
@@ -35,6 +37,7 @@ mod queue;
 mod range;
 mod reading;
 mod reclaimer;
+mod reservations;
 mod reserve;
 mod source;
 mod spill;
@@ -62,6 +65,7 @@ use crate::shard::Buffers;
 pub use lock::DirLock;
 use pending::{PendingWrites, WAITING_BYTES_MAX, write_all};
 use reading::TurnReads;
+use reservations::Reservations;
 use reserve::Reserve;
 use syncing::{HotFile, Waiting};
 use table::Table;
@@ -83,6 +87,7 @@ pub struct Files {
     /// The size of the writes that wait for another thread's operation on their file.
     waiting_write_bytes: usize,
     reserve: Reserve,
+    reservations: Reservations,
     above: UnsyncedAncestors,
     is_serving: bool,
     hot: HotFile,
@@ -143,6 +148,7 @@ impl Files {
             pending: PendingWrites::default(),
             waiting_write_bytes: 0,
             reserve: Reserve::default(),
+            reservations: Reservations::default(),
             above,
             is_serving: false,
             hot: HotFile::default(),
@@ -166,7 +172,7 @@ impl Files {
     /// Frees the node's unused buffers.
     pub(crate) fn shrink(&self) {
         self.buffers.shrink();
-        self.workers.record_buffer().free_spare();
+        self.workers.free_buffers();
     }
 
     /// Closes files that were not used for a minute. To be called every second.
@@ -214,6 +220,9 @@ impl Files {
 
     /// Runs an operation or submits it to a worker. A write may be buffered until [`write_pending`](Self::write_pending).
     pub(crate) fn submit(&mut self, op: StorageOp, completed: &mut Vec<Completion>) {
+        if let FileOp::Reserve { file, data } = &op.op {
+            return self.reserve_space(op.id, *file, data);
+        }
         if let Some(entry) = file_of(&op.op).and_then(|file| self.table.entry(file))
             && entry.order.holds_back(&op.op)
         {
@@ -238,20 +247,22 @@ impl Files {
             };
             op = free;
         }
-        let (mut fits, mut is_record) = (true, false);
-        if let FileOp::Write { file, at, data } = &op.op {
-            if !self.is_background(*file) {
-                self.hot.on_write(*file, data.len());
+        let mut fits = true;
+        if let (Some(file), [first, ..]) = (op.op.file(), op.op.parts()) {
+            let bytes = written(&op.op);
+            if !self.is_background(file) {
+                self.hot.on_write(file, bytes);
             }
-            fits = !data.leaves_reserve || self.has_room(*file, data);
-            is_record = self.is_journal_record(*file, *at, data);
+            fits = !first.leaves_reserve || self.has_room(file, first, bytes);
+        }
+        if let FileOp::Write { data, .. } = &op.op {
             let is_small = data.len() <= WAITING_BYTES_MAX;
             let may_wait = match self.copying.has_threads() {
                 // The threads may have thousands of writes to do first.
                 true => op.id.owner != Owner::METADATA,
                 false => is_small,
             };
-            if fits && !is_record && may_wait {
+            if fits && may_wait {
                 return self.add_pending(op, completed);
             }
         }
@@ -260,8 +271,7 @@ impl Files {
             return;
         };
         let result = match op {
-            FileOp::Write { .. } if !fits => Some(Err(Errno::NOSPC.into())),
-            FileOp::Write { file, at, data } if is_record => self.write_record(id, file, at, data),
+            _ if !fits => Some(Err(Errno::NOSPC.into())),
             op => self.perform(id, op),
         };
         if let Some(result) = result {
@@ -307,6 +317,7 @@ impl Files {
 
     /// Performs the pending writes, or gives them to an I/O thread.
     pub(crate) fn write_pending(&mut self, completed: &mut Vec<Completion>) {
+        self.reservations.complete(completed);
         if self.copying.has_threads() {
             self.stage_pending();
             self.write_staged(completed);
@@ -369,6 +380,15 @@ impl Files {
                 .open(file, path, create)
                 .map(|len| OpResult::Opened { len }),
             FileOp::Write { file, at, data } => self.write(file, at, &data).map(done),
+            FileOp::WriteMany {
+                file,
+                at,
+                parts,
+                bypasses_cache,
+            } => self
+                .write_many(id, (file, at), parts, bypasses_cache)?
+                .map(done),
+            FileOp::Reserve { .. } => unreachable!("a reservation waits for nothing"),
             FileOp::Read { file, at, len } => return self.read(id, file, at, len),
             FileOp::Truncate { file, len } => self.truncate(file, len).map(done),
             FileOp::Sync { files, dirs } => return self.sync(id, &files, &dirs),
@@ -376,6 +396,7 @@ impl Files {
             FileOp::Remove { path } => self.remove(&path).map(done),
             FileOp::RemoveDir { dir } => return self.remove_dir(id, &dir),
             FileOp::Close { file } => {
+                self.release_reservation(file, usize::MAX);
                 if let Some(removed) = self.table.close(file) {
                     self.workers.submit([Job::CloseUnlinked(removed)]);
                 }
@@ -384,11 +405,11 @@ impl Files {
         })
     }
 
-    /// Returns whether the disk space reserve allows this write.
-    fn has_room(&mut self, file: FileId, data: &WriteData) -> bool {
+    /// Returns whether the disk space reserve allows a write of `bytes` that begins with `data`.
+    fn has_room(&mut self, file: FileId, data: &WriteData, bytes: usize) -> bool {
         let table = &self.table;
         self.reserve
-            .admits(data.len(), table.dirs(), || table.log_dir(file))
+            .admits(bytes, table.dirs(), || table.log_dir(file))
             || table
                 .log_dir(file)
                 .zip(table.path(file))
@@ -400,15 +421,11 @@ impl Files {
 
     fn write(&mut self, file: FileId, at: u64, data: &WriteData) -> io::Result<()> {
         let handle = self.table.handle_for_write(file)?;
-        if self.is_journal_record(file, at, data)
-            && self.workers.write_direct(&handle, at, &data.body)?
-        {
-            return Ok(());
-        }
         write_all(&handle, at, &mut pending::slices(data)).1
     }
 
     fn truncate(&mut self, file: FileId, len: u64) -> io::Result<()> {
+        self.release_reservation(file, usize::MAX);
         let handle = self.table.handle(file)?;
         if let Some(entry) = self.table.entry(file) {
             if entry.is_new && len == 0 {
@@ -423,26 +440,14 @@ impl Files {
 
 /// Returns the size of a write, or 0.
 pub(crate) fn written(op: &FileOp) -> usize {
-    match op {
-        FileOp::Write { data, .. } => data.len(),
-        _ => 0,
-    }
+    op.parts().iter().map(WriteData::len).sum()
 }
 
 /// Returns the one file that an operation works on, if its order among others matters.
 const fn file_of(op: &FileOp) -> Option<FileId> {
     match op {
-        FileOp::Write { file, .. }
-        | FileOp::Read { file, .. }
-        | FileOp::Truncate { file, .. }
-        | FileOp::Close { file } => Some(*file),
-        FileOp::List { .. }
-        | FileOp::CreateDir { .. }
-        | FileOp::Open { .. }
-        | FileOp::Sync { .. }
-        | FileOp::Rename { .. }
-        | FileOp::Remove { .. }
-        | FileOp::RemoveDir { .. } => None,
+        FileOp::Open { .. } => None,
+        _ => op.file(),
     }
 }
 

@@ -51,11 +51,6 @@ impl Order {
         self.writes -= 1;
     }
 
-    /// Returns whether no operation is in flight or waits.
-    pub(super) fn is_idle(&self) -> bool {
-        self.reads == 0 && self.writes == 0 && !self.is_committing && self.waiting.is_empty()
-    }
-
     pub(super) fn begin_read(&mut self, end: u64) {
         self.reads += 1;
         self.reads_end = self.reads_end.max(end);
@@ -98,7 +93,7 @@ impl Order {
         match op {
             _ if self.is_committing || self.is_unsharing || self.writes > 0 => true,
             FileOp::Read { .. } => false,
-            FileOp::Write { at, .. } => *at < self.reads_end,
+            FileOp::Write { at, .. } | FileOp::WriteMany { at, .. } => *at < self.reads_end,
             _ => self.reads > 0,
         }
     }

@@ -101,7 +101,7 @@ impl PendingWrites {
 }
 
 pub(super) fn slices(data: &WriteData) -> [IoSlice<'_>; 2] {
-    [IoSlice::new(data.head.as_slice()), IoSlice::new(&data.body)]
+    data.slices().map(IoSlice::new)
 }
 
 /// Writes all slices with vectored calls. Returns the bytes written, even after an error.

@@ -100,7 +100,7 @@ impl Pool {
         loop {
             if let Some(job) = queue.take() {
                 let kind = job.kind();
-                if kind == Kind::Sync && queue.wants_another() {
+                if matches!(kind, Kind::Sync | Kind::Write) && queue.wants_another() {
                     self.wake.notify_one();
                 }
                 drop(queue);

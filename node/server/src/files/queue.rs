@@ -7,6 +7,7 @@ use super::workers::Job;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Sync,
+    Write,
     WriteBack,
     Read,
     Removal,
@@ -22,6 +23,8 @@ pub(super) struct Queue {
     written_back: usize,
     /// Syncs wait meanwhile: they would write the same pages less efficiently.
     is_writing_back: bool,
+    /// After the fsyncs, which complete the acknowledgements that these begin.
+    writes: VecDeque<Job>,
     /// For lagging consumers and log recovery.
     reads: VecDeque<Job>,
     /// The slowest and least urgent jobs, but the only ones that free space.
@@ -48,6 +51,7 @@ impl Queue {
         let queue = match job.kind() {
             Kind::Sync if job.is_lone_sync() => &mut self.lone_syncs,
             Kind::Sync => &mut self.syncs,
+            Kind::Write => &mut self.writes,
             Kind::WriteBack => unreachable!("the queue creates these itself"),
             Kind::Read => &mut self.reads,
             Kind::Removal => &mut self.removals,
@@ -62,7 +66,11 @@ impl Queue {
         } else {
             self.syncs.len()
         };
-        self.lone_syncs.len() + syncs + self.reads.len() + usize::from(self.may_remove())
+        self.lone_syncs.len()
+            + syncs
+            + self.writes.len()
+            + self.reads.len()
+            + usize::from(self.may_remove())
     }
 
     /// Takes the next job for a pool thread, which must call [`ended`](Self::ended) afterwards.
@@ -77,6 +85,9 @@ impl Queue {
             self.is_writing_back = true;
             self.written_back = self.syncs.len();
             return Some(Job::WriteBack(self.written_back));
+        }
+        if !self.is_starved() && !self.writes.is_empty() {
+            return self.writes.pop_front();
         }
         if !self.has_thread_for_others() {
             return None;
@@ -95,7 +106,7 @@ impl Queue {
 
     pub(super) fn ended(&mut self, kind: Kind) {
         match kind {
-            Kind::Sync => {}
+            Kind::Sync | Kind::Write => {}
             Kind::WriteBack => self.is_writing_back = false,
             Kind::Read | Kind::Removal => self.on_others = self.on_others.saturating_sub(1),
         }
@@ -121,6 +132,7 @@ impl Queue {
         let queues = [
             &mut self.lone_syncs,
             &mut self.syncs,
+            &mut self.writes,
             &mut self.reads,
             &mut self.removals,
         ];

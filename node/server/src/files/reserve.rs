@@ -44,6 +44,8 @@ impl Space {
 pub(super) struct Reserve {
     /// Bytes that may be written, to any log directory, before free space is checked again.
     left: u64,
+    /// Bytes that are [admitted and not written](super::reservations). They count against every log directory.
+    pub(super) promised: usize,
     pub(super) look: fn(&Path) -> Option<Space>,
 }
 
@@ -51,6 +53,7 @@ impl Default for Reserve {
     fn default() -> Self {
         Self {
             left: 0,
+            promised: 0,
             look: Space::of,
         }
     }
@@ -73,6 +76,7 @@ impl Reserve {
         let rooms: Vec<u64> = dirs
             .iter()
             .map(|dir| (self.look)(dir).map_or(u64::MAX, Space::above_reserve))
+            .map(|room| room.saturating_sub(self.promised as u64))
             .collect();
         let least = rooms.iter().copied().min().unwrap_or(u64::MAX);
         self.left = least.saturating_sub(bytes) / UNSEEN_PART;
@@ -94,7 +98,7 @@ impl Reserve {
             false => return false,
         };
         (self.look)(dir).is_none_or(|space| {
-            space.free >= space.reserve() / 8 * eighths_left + data.len() as u64
+            space.free >= space.reserve() / 8 * eighths_left + (self.promised + data.len()) as u64
         })
     }
 
@@ -158,7 +162,10 @@ mod tests {
             let free = free * MIB;
             Some(Space { size, free })
         };
-        let mut reserve = Reserve { left: 0, look };
+        let mut reserve = Reserve {
+            look,
+            ..Reserve::default()
+        };
         let mut admits = |name: &str, bytes| {
             reserve.force_recheck();
             let dirs = [PathBuf::from("roomy"), PathBuf::from(name)];
@@ -182,7 +189,10 @@ mod tests {
                 free: 410 * MIB,
             })
         };
-        let mut reserve = Reserve { left: 0, look };
+        let mut reserve = Reserve {
+            look,
+            ..Reserve::default()
+        };
         let dirs = [PathBuf::from("log")];
         let mut checks = 0;
         for _ in 0..100 {

@@ -2,11 +2,11 @@
 
 use std::{collections::HashSet, fs::File, io, sync::Arc};
 
-use seedlog_core::storage::{Completion, FileId, FilePath, OpId, OpResult, SyncTarget, WriteData};
+use seedlog_core::storage::{Completion, FileId, FilePath, OpId, OpResult, SyncTarget};
 
 use super::{
-    Files, descriptors::OpenFile, fault::fault, sync_set::SyncSet, table::Access,
-    tracked_paths::TrackedPath, workers::Job,
+    Files, descriptors::OpenFile, fault::fault, gathering::GatheredWrite, sync_set::SyncSet,
+    table::Access, tracked_paths::TrackedPath, workers::Job,
 };
 use crate::{shard::READ_BYTES, sys};
 
@@ -37,17 +37,17 @@ impl Targets {
 pub(super) struct Waiting {
     syncs: Vec<(OpId, Targets)>,
     /// The direct write of a journal record.
-    write: Option<(OpId, FileId, u64, WriteData)>,
+    write: Option<GatheredWrite>,
 }
 
 impl Waiting {
-    pub(super) fn push_write(&mut self, id: OpId, file: FileId, at: u64, data: WriteData) {
-        let earlier = self.write.replace((id, file, at, data));
+    pub(super) fn push_write(&mut self, write: GatheredWrite) {
+        let earlier = self.write.replace(write);
         assert!(earlier.is_none(), "one direct write waits at a time");
     }
 
     pub(super) fn writes_to(&self, file: FileId) -> bool {
-        self.write.as_ref().is_some_and(|write| write.1 == file)
+        self.write.as_ref().is_some_and(|write| write.file == file)
     }
 }
 
@@ -55,11 +55,12 @@ impl Files {
     /// Returns whether the event loop will fsync the pending writes itself, and more writes can join them. That delays no other
     /// client, and an fsync costs more than a write.
     pub(crate) fn can_batch_writes(&self) -> bool {
-        let file = self.pending.file();
+        let (reserved_file, reserved) = self.reservations.pending().unzip();
+        let file = self.pending.file().or(reserved_file);
         self.hot.is_single_client
             && file.is_some()
             && (file == self.hot.file || self.hot.may_be_next())
-            && self.pending.has_room(READ_BYTES)
+            && self.pending.has_room(reserved.unwrap_or(0) + READ_BYTES)
     }
 
     /// No request waits for the cleaner's output, so the event loop must not either.
@@ -71,11 +72,11 @@ impl Files {
 
     /// Performs the queued direct write. Returns whether there was one.
     pub(super) fn write_waiting(&mut self, completed: &mut Vec<Completion>) -> bool {
-        let Some((id, file, at, data)) = self.waiting.write.take() else {
+        let Some(write) = self.waiting.write.take() else {
             return false;
         };
-        let result = self.write(file, at, &data).map(|()| OpResult::Done);
-        let result = result.map_err(|error| fault(&error));
+        let result = self.workers.write_inline(&write).map(|()| OpResult::Done);
+        let (id, result) = (write.id, result.map_err(|error| fault(&error)));
         completed.push(Completion { id, result });
         true
     }

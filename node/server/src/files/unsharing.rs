@@ -109,7 +109,7 @@ impl Files {
         }
 
         let is_urgent = op.id.owner == Owner::METADATA;
-        let leaves_reserve = matches!(&op.op, FileOp::Write { data, .. } if data.leaves_reserve);
+        let leaves_reserve = op.op.parts().first().is_some_and(|it| it.leaves_reserve);
         self.waiting_write_bytes += written(&op.op);
         let order = &mut self.table.entry(file).expect("it has a handle").order;
         order.wait_first(op);
@@ -277,7 +277,7 @@ impl Files {
 /// Returns the file that an operation changes, and the position from which it does.
 const fn change_of(op: &FileOp) -> Option<(FileId, u64)> {
     match *op {
-        FileOp::Write { file, at, .. } => Some((file, at)),
+        FileOp::Write { file, at, .. } | FileOp::WriteMany { file, at, .. } => Some((file, at)),
         FileOp::Truncate { file, len } => Some((file, len)),
         _ => None,
     }

@@ -1,4 +1,4 @@
-//! The threads for blocking disk work: fsyncs, uncached reads and directory removals.
+//! The threads for blocking disk work: fsyncs, large writes, uncached reads and directory removals.
 //!
 //! The metadata log has a pool of its own. A priority in the shared one would not do: long fsyncs can occupy all its threads.
 
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use prometheus_client::metrics::histogram::Histogram;
 use seedlog_core::{
     ids::ConnectionId,
-    storage::{Completion, FileId, LinkCounts, OpId, OpResult, Owner, RecordBuffer, StorageFault},
+    storage::{Completion, FileId, LinkCounts, OpId, OpResult, Owner, StorageFault},
 };
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -26,7 +26,8 @@ use super::{
     copying::{Copied, Read},
     descriptors::OpenFile,
     fault::fault,
-    journal::Commit,
+    gathering::{AlignedBuffers, GatheredWrite},
+    journal,
     pool::Pool,
     queue::Kind,
     range::Cold,
@@ -45,7 +46,9 @@ pub(crate) enum Job {
     SyncFile(Arc<SyncSet>, Arc<OpenFile>),
     /// Fsync a directory or a closed file.
     SyncPath(Arc<SyncSet>, Arc<TrackedPath>),
-    Commit(Commit),
+    /// Write and fsync a record of the journal.
+    Commit(GatheredWrite),
+    Write(GatheredWrite),
     /// Write the dirty pages of the log directories in one pass, ahead of this many queued fsyncs.
     WriteBack(usize),
     Read(Read),
@@ -81,6 +84,7 @@ impl Job {
     pub(super) const fn kind(&self) -> Kind {
         match self {
             Self::SyncFile(..) | Self::SyncPath(..) | Self::Commit(_) => Kind::Sync,
+            Self::Write(_) => Kind::Write,
             Self::WriteBack(_) => Kind::WriteBack,
             Self::Read(_) | Self::Warm { .. } | Self::Unshare(_) => Kind::Read,
             Self::RemoveDir { .. } | Self::CloseUnlinked(_) => Kind::Removal,
@@ -93,6 +97,8 @@ impl Job {
 pub(crate) enum Done {
     /// An operation of the core, and the file whose waiting operations it unblocks.
     Storage(Completion, Option<FileId>),
+    /// A write of this many bytes to a file has ended.
+    Gathered(Completion, FileId, usize),
     /// The creator thread has finished an entry.
     Created,
     /// An I/O thread has finished a job.
@@ -120,8 +126,7 @@ pub(super) struct Shared {
     direct_time: Mutex<Duration>,
     /// The lowest sequence number of the operations for which an fsync has ended lately, or `u64::MAX`.
     progressed: AtomicU64,
-    /// The memory for journal records, of which one is in flight at a time.
-    record_buffer: Mutex<RecordBuffer>,
+    aligned: AlignedBuffers,
     buffers: Buffers,
     done: UnboundedSender<Done>,
 }
@@ -139,7 +144,7 @@ impl Workers {
             fsyncs: OnceLock::new(),
             direct_time: Mutex::default(),
             progressed: AtomicU64::new(u64::MAX),
-            record_buffer: Mutex::default(),
+            aligned: AlignedBuffers::default(),
             buffers,
             done,
         });
@@ -154,18 +159,19 @@ impl Workers {
         self.shared.fsyncs.get_or_init(|| histogram);
     }
 
-    /// Runs [`sys::write_direct`] on this thread. It does part of the next fsync's work, so it counts in that one's duration.
-    pub(super) fn write_direct(&self, file: &File, at: u64, bytes: &[u8]) -> io::Result<bool> {
-        let start = self.shared.fsyncs.get().map(|_| Instant::now());
-        let result = sys::write_direct(file, at, bytes);
+    /// Performs a write on this thread. A direct one does part of the next fsync's work, so it counts in that one's duration.
+    pub(super) fn write_inline(&self, write: &GatheredWrite) -> io::Result<()> {
+        let histogram = self.shared.fsyncs.get().filter(|_| write.bypasses_cache);
+        let start = histogram.map(|_| Instant::now());
+        let result = write.perform(&self.shared.aligned);
         if let Some(start) = start {
             *locked(&self.shared.direct_time) += start.elapsed();
         }
         result
     }
 
-    pub(super) fn record_buffer(&self) -> MutexGuard<'_, RecordBuffer> {
-        locked(&self.shared.record_buffer)
+    pub(super) fn free_buffers(&self) {
+        self.shared.aligned.clear();
     }
 
     /// Fsyncs one file on this thread.
@@ -233,7 +239,8 @@ impl Shared {
         let done = match job {
             Job::SyncFile(set, file) => self.end_fsync(&set, self.time_fsync(|| file.sync_data())),
             Job::SyncPath(set, tracked) => self.end_fsync(&set, self.time_fsync(|| tracked.sync())),
-            Job::Commit(commit) => Some(self.time_fsync(|| commit.perform(&self.record_buffer))),
+            Job::Commit(write) => Some(self.time_fsync(|| journal::commit(write, &self.aligned))),
+            Job::Write(write) => Some(write.finish(&self.aligned)),
             Job::WriteBack(fsyncs) => {
                 for dir in &self.log_dirs {
                     sys::write_back(

@@ -157,7 +157,7 @@ fn correlation_id(frame: &Frame) -> Option<&[u8]> {
         Frame::Whole(bytes) => bytes.get(4..8),
         Frame::Parts(parts) => match parts.first()? {
             Part::Bytes(bytes) => bytes.get(4..8),
-            Part::File(_) | Part::Downloaded(_) => None,
+            Part::File(_) | Part::Cached(_) => None,
         },
     }
 }

@@ -12,7 +12,6 @@ use seedlog_core::{
     ids::ConnectionId,
     protocol::Listener,
     recording::{Digest, Entry, encode_call},
-    storage::RecordBuffer,
     time::{Instant, Now},
 };
 
@@ -28,8 +27,6 @@ pub struct RecordedBroker {
     digest: Digest,
     /// Effects that the digest covers and the driver has not taken.
     effects: VecDeque<Effect>,
-    /// The digest needs the bytes of the journal's records, so they are assembled here while a recording runs.
-    record_buffer: RecordBuffer,
 }
 
 impl RecordedBroker {
@@ -49,7 +46,6 @@ impl RecordedBroker {
             recorder,
             digest: Digest::default(),
             effects: VecDeque::new(),
-            record_buffer: RecordBuffer::default(),
         };
         machine.record_effects();
         machine
@@ -58,7 +54,6 @@ impl RecordedBroker {
     fn record_effects(&mut self) {
         self.recorder.take_if(|recorder| {
             while let Some(effect) = self.broker.poll_effect() {
-                let effect = effect.assemble(&mut self.record_buffer);
                 self.digest.add_effect(&effect);
                 self.effects.push_back(effect);
             }

@@ -248,7 +248,10 @@ impl Shard {
             }
             if total > READ_BYTES {
                 let requests = self.machine.pending_produce_bytes();
-                (self.memory).set_held_bytes(requests, self.files.write_backlog());
+                (self.memory).set_held_bytes(
+                    requests,
+                    self.files.write_backlog(self.limits.tail_bytes_max),
+                );
             }
             match socket.poll_receive(total, trust, &self.buffers, context) {
                 Poll::Pending => {

@@ -85,6 +85,7 @@ impl DeferredOps {
                 used(&op.op).any(|file| self.directories.has(file) && !files.has_file(file))
             }
             FileOp::Open { .. } => is_bulk,
+            FileOp::Reserve { .. } => false,
             other => (other.file()).map_or(is_bulk, |file| self.directories.has(file)),
         };
         let queue = if needs_directories {

@@ -21,6 +21,8 @@ pub struct Limits {
     pub idle_max: Option<Duration>,
     /// How much memory partly received frames and pending Produce requests may hold together.
     pub partial_bytes_max: usize,
+    /// How much memory the batches may hold that wait for their segment writes.
+    pub tail_bytes_max: usize,
 }
 
 impl Default for Limits {
@@ -33,6 +35,7 @@ impl Default for Limits {
             listeners_of_controllers: Vec::new(),
             idle_max: Some(Duration::from_secs(600)),
             partial_bytes_max: 128 * 1024 * 1024,
+            tail_bytes_max: 32 * 1024 * 1024,
         }
     }
 }

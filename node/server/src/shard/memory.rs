@@ -245,7 +245,10 @@ impl Drop for InTransit {
 impl Shard {
     pub(super) fn report_held_bytes(&self) {
         let requests = self.machine.pending_produce_bytes();
-        (self.memory).set_held_bytes(requests, self.files.write_backlog());
+        (self.memory).set_held_bytes(
+            requests,
+            self.files.write_backlog(self.limits.tail_bytes_max),
+        );
     }
 
     /// Closes the connections that hold memory which others need. Runs once a second.

@@ -300,7 +300,7 @@ impl Shard {
             }
             self.flush_dirty();
             while let Some(op) = self.deferred.next(&mut self.files) {
-                let is_write = matches!(op.op, FileOp::Write { .. });
+                let is_write = is_write(&op.op);
                 self.submit(op);
                 if (!is_write || self.write_time.is_check_due()) && self.share_used() {
                     break;
@@ -322,11 +322,6 @@ impl Shard {
             match effect {
                 Effect::Send { connection, frame } => self.on_send(connection, frame),
                 Effect::Storage(op) => self.on_storage(op),
-                Effect::RecordWrite(write) => {
-                    if let Some(op) = self.files.submit_record(write) {
-                        self.on_storage(op);
-                    }
-                }
                 Effect::Store(request) => self.store.submit(request),
                 Effect::Schemas(id, outcome) => self.schemas.complete(id, *outcome),
                 Effect::Close { connection } => self.on_close(connection),
@@ -368,7 +363,7 @@ impl Shard {
     /// Performs an operation and feeds back what completed at once. Writes complete together at the end of the turn, so that they
     /// share one group commit.
     fn submit(&mut self, op: StorageOp) {
-        let is_write = matches!(op.op, FileOp::Write { .. });
+        let is_write = is_write(&op.op);
         self.files.submit(op, &mut self.completed);
         if self.files.has_read_much() && self.is_long() {
             self.files.end_reads();
@@ -407,6 +402,11 @@ impl Shard {
             Done::Created => {}
             Done::Copied(copied) => {
                 self.files.on_copied(copied, &mut self.completed);
+                self.feed_completions();
+                self.process_effects();
+            }
+            Done::Gathered(completion, file, bytes) => {
+                (self.files).on_gathered(completion, (file, bytes), &mut self.completed);
                 self.feed_completions();
                 self.process_effects();
             }
@@ -467,6 +467,13 @@ impl Shard {
             connection.wake();
         }
     }
+}
+
+const fn is_write(op: &FileOp) -> bool {
+    matches!(
+        op,
+        FileOp::Write { .. } | FileOp::WriteMany { .. } | FileOp::Reserve { .. }
+    )
 }
 
 /// Directory operations yield once a turn is this long.

@@ -1,4 +1,4 @@
-//! Makes producers wait for the writes that I/O threads perform, as they would wait for the event loop's own.
+//! Makes producers wait for the writes that other threads perform, as they would wait for the event loop's own.
 
 use std::mem::take;
 
@@ -23,7 +23,8 @@ impl WriteWaits {
 
 impl Shard {
     fn is_behind_with_writes(&self) -> bool {
-        self.files.write_backlog() > UNBUDGETED_BYTES_MAX + self.machine.pending_produce_bytes()
+        self.files.write_backlog(self.limits.tail_bytes_max)
+            > UNBUDGETED_BYTES_MAX + self.machine.pending_produce_bytes()
     }
 
     pub(super) fn on_produce_fed(&mut self, id: ConnectionId) {

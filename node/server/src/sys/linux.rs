@@ -3,12 +3,13 @@
 use std::{
     fs::{self, File},
     io::{self, IoSliceMut},
-    os::fd::BorrowedFd,
+    os::fd::{AsRawFd as _, BorrowedFd},
     path::Path,
 };
 
+use memmap2::MmapMut;
 use rustix::{
-    fs::{Advice, OFlags, fadvise, fcntl_setfl, sendfile, syncfs},
+    fs::{Advice, Mode, OFlags, fadvise, open, sendfile, syncfs},
     io::{Errno, ReadWriteFlags, preadv2, pwrite, retry_on_intr},
 };
 
@@ -22,13 +23,20 @@ pub(super) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
     }
 }
 
+pub(super) fn open_direct(file: &File) -> Option<File> {
+    // The file's own path may have changed meanwhile.
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    open(path, flags, Mode::empty()).ok().map(File::from)
+}
+
+pub(super) fn prefer_huge_pages(buffer: &MmapMut) {
+    // Small pages work too.
+    let _ = buffer.advise(memmap2::Advice::HugePage);
+}
+
 pub(super) fn write_direct(file: &File, at: u64, bytes: &[u8]) -> io::Result<bool> {
-    if fcntl_setfl(file, OFlags::DIRECT).is_err() {
-        return Ok(false);
-    }
-    let written = retry_on_intr(|| pwrite(file, bytes, at));
-    fcntl_setfl(file, OFlags::empty())?;
-    match written {
+    match retry_on_intr(|| pwrite(file, bytes, at)) {
         Ok(count) => Ok(count == bytes.len()),
         Err(errno) if is_unsupported(errno) => Ok(false),
         Err(errno) => Err(errno.into()),

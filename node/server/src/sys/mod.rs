@@ -8,6 +8,7 @@ mod posix;
 
 use std::{fs::File, io, os::fd::AsFd, path::Path};
 
+use memmap2::MmapMut;
 pub use seedlog_net::sys::random;
 pub(crate) use seedlog_net::sys::send;
 
@@ -30,10 +31,19 @@ pub(crate) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
     dispatch!(fill_cached(file, at, bytes))
 }
 
-/// Writes whole, aligned blocks to the device, past the page cache. They still need an fsync. Returns `false` if the caller must
-/// write them as usual. No other operation on the file may be in flight.
+/// Opens a file again, for direct I/O. That is a property of the descriptor, and other threads read through the first one.
+pub(crate) fn open_direct(file: &File) -> Option<File> {
+    dispatch!(open_direct(file))
+}
+
+/// Writes whole, aligned blocks through a descriptor of [`open_direct`]. They still need an fsync. Returns `false` if the caller
+/// must write them as usual.
 pub(crate) fn write_direct(file: &File, at: u64, bytes: &[u8]) -> io::Result<bool> {
     dispatch!(write_direct(file, at, bytes))
+}
+
+pub(crate) fn prefer_huge_pages(buffer: &MmapMut) {
+    dispatch!(prefer_huge_pages(buffer));
 }
 
 /// Hints that a file is about to be fsynced. It may leave the page cache.

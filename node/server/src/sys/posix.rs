@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use memmap2::MmapMut;
 use rustix::io::write;
 
 /// Bounds the bytes that are read in vain when the socket buffer is full.
@@ -16,6 +17,12 @@ pub(super) fn fill_cached(_file: &File, _at: u64, _bytes: &mut [u8]) -> io::Resu
     // POSIX has no non-blocking file read, so every read goes to a disk thread.
     Ok(false)
 }
+
+pub(super) fn open_direct(_file: &File) -> Option<File> {
+    None
+}
+
+pub(super) fn prefer_huge_pages(_buffer: &MmapMut) {}
 
 pub(super) fn write_direct(_file: &File, _at: u64, _bytes: &[u8]) -> io::Result<bool> {
     Ok(false)

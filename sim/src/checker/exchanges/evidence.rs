@@ -272,10 +272,9 @@ fn newest_first<'disk>(
     disk.segments(directory)
         .into_iter()
         .rev()
-        .flat_map(|segment| {
-            let (content, _) = disk.content(segment).unwrap_or_default();
+        .flat_map(move |segment| {
             let batches = disk.batches(segment).iter().rev();
-            batches.map(|batch| (batch, content.get(batch.at..batch.end).unwrap_or_default()))
+            batches.map(move |batch| (batch, disk.batch_bytes(segment, batch).unwrap_or_default()))
         })
 }
 

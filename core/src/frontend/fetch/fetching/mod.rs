@@ -28,6 +28,9 @@ use crate::{
 /// From this version a consumer may read from followers (KIP-392).
 const FOLLOWERS_SINCE: i16 = 11;
 
+/// As much as a connection may hold while it waits for its socket. A consumer that is further behind gets file ranges.
+const CONSUMER_TAIL_BYTES: usize = 128 << 10;
+
 /// The request fields that apply to all its partitions.
 #[derive(Debug)]
 pub(super) struct Sender {
@@ -293,7 +296,7 @@ impl Fetching {
                         bytes = empty_batches::remove(bytes);
                     }
                     slice.size = bytes.len();
-                    *part = Part::Downloaded(bytes);
+                    *part = Part::Cached(bytes);
                 }
                 self.fill(services, Ok(slice));
             }
@@ -326,6 +329,7 @@ impl Fetching {
         slot: SlotId,
         listener: Option<&str>,
     ) -> Result<Option<(i64, RangeOptions)>, ErrorCode> {
+        let memory_bytes_max = self.tail_bytes_max();
         let entry = &mut self.entries[self.cursor];
         // A partition comes here again after a run of empty batches.
         let is_new =
@@ -385,11 +389,20 @@ impl Fetching {
             && (partition.log().may_have_gaps() || is_remote_mirror);
         let options = RangeOptions {
             settled: partition.high_watermark(),
-            takes_cached: self.sender.is_broker && self.memory < self.sender.memory_bytes_max,
+            memory_bytes_max,
             hides_empty_batches: entry.hides_empty_batches,
             listing: None,
         };
         Ok(Some((limit, options)))
+    }
+
+    /// Returns the size of the largest read that may come from a tail.
+    fn tail_bytes_max(&self) -> u32 {
+        match self.sender.is_broker {
+            true if self.memory < self.sender.memory_bytes_max => u32::MAX,
+            true => 0,
+            false => CONSUMER_TAIL_BYTES.saturating_sub(self.memory) as u32,
+        }
     }
 
     /// Ends the first round; returns whether it had already ended.
@@ -482,6 +495,11 @@ impl Fetching {
             .sum::<usize>();
         self.bytes += size;
         (entry.parts, entry.bytes, entry.counted_end) = (slice.parts, size, next_offset);
+        for part in entry.parts.iter_mut().filter(|_| !self.sender.is_broker) {
+            if let Part::Bytes(bytes) = part {
+                *part = Part::Cached(std::mem::take(bytes));
+            }
+        }
         if self.bytes > 0 && has_more {
             entry.padding = max_bytes.saturating_sub(size);
             self.padding += entry.padding;

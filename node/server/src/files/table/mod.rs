@@ -73,6 +73,8 @@ pub(crate) struct Entry {
     pub(super) is_committed: bool,
     /// A change from this position on reaches no other name of the file. An earlier one is [checked](super::unsharing).
     pub(super) own_from: u64,
+    /// The size of the [reservations](super::reservations) that are not written.
+    pub(super) reserved: usize,
     pub(super) order: Order,
     /// Shared with unsent ranges.
     pub(super) truncations: Arc<Truncations>,
@@ -200,6 +202,7 @@ impl Table {
                 is_new,
                 is_committed: false,
                 own_from: if is_own { 0 } else { u64::MAX },
+                reserved: 0,
                 order: Order::default(),
                 truncations: Arc::default(),
                 unpinned: Weak::new(),

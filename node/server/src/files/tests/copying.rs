@@ -93,7 +93,7 @@ fn operations_on_a_file_keep_their_order_across_threads() {
                 }
             }
             assert!(expected.is_empty() && !host.files.is_copying());
-            assert_eq!(host.files.write_backlog(), 0);
+            assert_eq!(host.files.write_backlog(0), 0);
         }
         for (number, content) in contents.iter().enumerate() {
             assert!(fs::read(path(number)).unwrap() == *content);
@@ -116,7 +116,7 @@ fn writes_count_as_backlog_until_a_thread_has_ended_them_and_dirty_their_file_th
         host.files.submit(queue.pop().unwrap(), &mut completed);
         host.files.write_pending(&mut completed);
     }
-    assert_eq!((completed.len(), host.files.write_backlog()), (0, 2000));
+    assert_eq!((completed.len(), host.files.write_backlog(0)), (0, 2000));
     for left in [1000, 0] {
         host.files.table.begin_sync(file).unwrap();
         let Some(Done::Copied(copied)) = host.done.blocking_recv() else {
@@ -124,7 +124,7 @@ fn writes_count_as_backlog_until_a_thread_has_ended_them_and_dirty_their_file_th
         };
         host.files.on_copied(copied, &mut completed);
         assert!(host.files.table.entry(file).unwrap().dirty);
-        assert_eq!(host.files.write_backlog(), left);
+        assert_eq!(host.files.write_backlog(0), left);
     }
     assert_eq!(completed.len(), 2);
 }

@@ -10,16 +10,17 @@ fn open_journal(dir: &Path) -> (RealFiles, StorageQueue, FileId) {
     (host, queue, file)
 }
 
-/// A write whose memory begins `skew` bytes after a block boundary.
-fn record(file: FileId, byte: u8, (size, skew): (usize, usize)) -> FileOp {
-    let bytes = Bytes::from(vec![byte; size + 8192]);
-    let start = bytes.as_ptr().align_offset(4096) + skew;
-    let data = WriteData::from_body(bytes.slice(start..start + size));
-    FileOp::Write {
+/// A record of two parts. With `bypasses_cache` false it is an ordinary write.
+fn record(file: FileId, byte: u8, (size, bypasses_cache): (usize, bool)) -> FileOp {
+    let part = |len| WriteData::from_body(Bytes::from(vec![byte; len]));
+    let (at, parts) = (8192, vec![part(7), part(size - 7)]);
+    let op = FileOp::WriteMany {
         file,
-        at: 8192,
-        data,
-    }
+        at,
+        parts,
+        bypasses_cache,
+    };
+    if bypasses_cache { op } else { op.joined() }
 }
 
 #[test]
@@ -31,8 +32,8 @@ fn inline_committed_and_buffered_writes_overwrite_each_other_in_order() {
         for _ in 0..2 {
             run(&mut host, &mut queue, sync_of(file)).unwrap();
         }
-        // 64 KiB are too many for the event loop, and the kernel rejects a direct write of 100 bytes.
-        let shapes = [(65_536, 0), (4096, 0), (100, 0), (8192, 1)];
+        // 64 KiB are too many for the event loop, and 100 bytes are no whole block.
+        let shapes = [(65_536, true), (4096, true), (100, true), (8192, false)];
         let pairs = shapes.map(|first| shapes.map(|second| [first, second]));
         let (mut expected, mut byte) = (vec![0; 65_536], 0);
         for pair in pairs.into_iter().flatten() {
@@ -59,10 +60,10 @@ fn fsync_is_skipped_only_right_after_a_commit() {
         let (mut host, mut queue, file) = open_journal(dir.path());
         run(&mut host, &mut queue, sync_of(file)).unwrap();
         let changes = [
-            record(file, 2, (4096, 1)),
+            record(file, 2, (4096, false)),
             FileOp::Truncate { file, len: 9 },
         ];
-        for op in [&record(file, 1, (4096, 0))]
+        for op in [&record(file, 1, (4096, true))]
             .into_iter()
             .chain(changes.get(change))
         {
@@ -84,7 +85,7 @@ fn commit_reports_a_failed_write_and_a_failed_fsync() {
         let dir = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink(device, dir.path().join("journal")).unwrap();
         let (mut host, mut queue, file) = open_journal(dir.path());
-        let result = run(&mut host, &mut queue, record(file, 1, (4096, 0)));
+        let result = run(&mut host, &mut queue, record(file, 1, (4096, true)));
         assert_eq!(result.unwrap_err().kind, kind);
         assert!(run(&mut host, &mut queue, sync_of(file)).is_err());
     }

@@ -14,6 +14,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use super::{reserve::Space, *};
 
 mod copying;
+mod gathering;
 mod journal;
 mod unsharing;
 
@@ -50,6 +51,10 @@ impl Host for RealFiles {
             match self.done.blocking_recv() {
                 Some(Done::Storage(completion, file)) => {
                     self.files.on_done(completion, file, &mut completed);
+                }
+                Some(Done::Gathered(completion, file, bytes)) => {
+                    self.files
+                        .on_gathered(completion, (file, bytes), &mut completed);
                 }
                 Some(Done::Copied(copied)) => self.files.on_copied(copied, &mut completed),
                 Some(Done::Unshared(replacement, result)) => {

@@ -49,7 +49,7 @@ impl Downloads {
         }
 
         let downloads = Vec::from_iter(pieces.iter().filter_map(|piece| match piece {
-            Piece::Downloaded(bytes) => Some(bytes),
+            Piece::Cached(bytes) => Some(bytes),
             Piece::Bytes(_) | Piece::Range(_) => None,
         }));
         let bytes: usize = downloads.iter().map(|it| it.len()).sum();
@@ -68,7 +68,7 @@ impl Downloads {
         }
 
         for piece in pieces {
-            if let Piece::Downloaded(bytes) = piece {
+            if let Piece::Cached(bytes) = piece {
                 *piece = match ranges.next() {
                     Some(range) => Piece::Range(Box::new(range)),
                     None => Piece::Bytes(Bytes::copy_from_slice(bytes)),

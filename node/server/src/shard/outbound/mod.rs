@@ -33,7 +33,7 @@ pub(super) struct Outbound {
     is_probing: bool,
     /// A range could not be opened. The next probe tries again.
     lacks_descriptor: bool,
-    /// Set from the first [`Piece::Downloaded`] until all is sent.
+    /// Set from the first [`Piece::Cached`] until all is sent.
     downloads: Option<Box<Downloads>>,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct Outbound {
 enum Piece {
     Bytes(Bytes),
     /// Bytes that must not wait in memory.
-    Downloaded(Bytes),
+    Cached(Bytes),
     Range(Box<OpenRange>),
 }
 
@@ -81,9 +81,9 @@ impl Outbound {
             let piece = match part {
                 Part::Bytes(bytes) => Piece::Bytes(bytes),
                 Part::File(range) => Piece::Range(Box::new(files.resolve(range)?)),
-                Part::Downloaded(bytes) => {
+                Part::Cached(bytes) => {
                     (self.downloads).get_or_insert_with(|| Box::new(Downloads::new(spill_area)));
-                    Piece::Downloaded(bytes)
+                    Piece::Cached(bytes)
                 }
             };
             self.pieces.push_back(piece);
@@ -164,9 +164,7 @@ impl Outbound {
                     });
                     sent.inspect(|sent| self.advance(*sent))
                 }
-                Piece::Bytes(_) | Piece::Downloaded(_) => {
-                    self.send_bytes(stream, tls.as_deref_mut())
-                }
+                Piece::Bytes(_) | Piece::Cached(_) => self.send_bytes(stream, tls.as_deref_mut()),
                 // Its copy has taken the rest of the share.
                 Piece::Range(range) if is_copied(range, tls.is_some()) => continue,
                 Piece::Range(_) => self.send_range(stream)?,
@@ -195,7 +193,7 @@ impl Outbound {
         let mut more = false;
         for piece in self.pieces.iter().take(SLICES_MAX) {
             match piece {
-                Piece::Bytes(bytes) | Piece::Downloaded(bytes) => {
+                Piece::Bytes(bytes) | Piece::Cached(bytes) => {
                     slices[count] = IoSlice::new(bytes);
                     count += 1;
                 }
@@ -214,7 +212,7 @@ impl Outbound {
     }
 
     fn advance(&mut self, mut sent: usize) {
-        while let Some(Piece::Bytes(bytes) | Piece::Downloaded(bytes)) = self.pieces.front_mut() {
+        while let Some(Piece::Bytes(bytes) | Piece::Cached(bytes)) = self.pieces.front_mut() {
             if sent < bytes.len() {
                 bytes.advance(sent);
                 return;
@@ -230,7 +228,7 @@ impl Outbound {
         while index < SLICES_MAX && loaded < COPY_BYTES && *share > 0 {
             let range = match self.pieces.get_mut(index) {
                 Some(Piece::Range(range)) if is_copied(range, is_tls) => range,
-                Some(Piece::Bytes(bytes) | Piece::Downloaded(bytes)) => {
+                Some(Piece::Bytes(bytes) | Piece::Cached(bytes)) => {
                     (index, loaded) = (index + 1, loaded + bytes.len());
                     continue;
                 }

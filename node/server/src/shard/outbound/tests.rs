@@ -11,9 +11,9 @@ fn send_downloads(open_max: usize, memory_bytes_max: usize) -> Result<usize, Flu
     let area = Arc::new(files.spill_area(memory_bytes_max));
     let block = Bytes::from_iter((0..=250).cycle().take(12 << 20));
     let parts = [
-        Part::Downloaded(block.clone()),
+        Part::Cached(block.clone()),
         Part::Bytes("head".into()),
-        Part::Downloaded(block.slice(7..)),
+        Part::Cached(block.slice(7..)),
     ];
     let expected = parts.each_ref().map(|it| &it.bytes().unwrap()[..]).concat();
 
@@ -36,7 +36,7 @@ fn send_downloads(open_max: usize, memory_bytes_max: usize) -> Result<usize, Flu
         }
         assert!(block.is_unique(), "the block is not pinned");
         let in_memory = outbound.pieces.iter().map(|piece| match piece {
-            Piece::Bytes(bytes) | Piece::Downloaded(bytes) => bytes.len(),
+            Piece::Bytes(bytes) | Piece::Cached(bytes) => bytes.len(),
             Piece::Range(_) => 0,
         });
         let in_memory = in_memory.sum();

@@ -6,17 +6,17 @@ use crate::{capacity::Capacity, ids::Offset, log::HEADER_BYTES, planted::Planted
 
 /// One batch, or consecutive batches of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Span {
-    pub(super) base: Offset,
-    pub(super) next: Offset,
-    pub(super) segment: Offset,
-    pub(super) position: u32,
-    pub(super) size: u32,
+pub(in crate::log) struct Span {
+    pub(in crate::log) base: Offset,
+    pub(in crate::log) next: Offset,
+    pub(in crate::log) segment: Offset,
+    pub(in crate::log) position: u32,
+    pub(in crate::log) size: u32,
 }
 
 /// The last batches, consecutive and in order.
 #[derive(Clone, Debug, Default)]
-pub(super) struct TailIndex {
+pub(in crate::log) struct Positions {
     batches: VecDeque<Span>,
     /// No batch from this offset on is empty.
     empty_batches_end: Offset,
@@ -24,8 +24,8 @@ pub(super) struct TailIndex {
     gaps_end: Offset,
 }
 
-impl TailIndex {
-    pub(super) fn push(&mut self, batch: Span, planted: PlantedSet) {
+impl Positions {
+    pub(in crate::log) fn push(&mut self, batch: Span, planted: PlantedSet) {
         if self
             .batches
             .back()
@@ -42,23 +42,23 @@ impl TailIndex {
         self.batches.push_back(batch);
     }
 
-    pub(super) const fn may_have_gaps(&self, from: Offset) -> bool {
+    pub(in crate::log) const fn may_have_gaps(&self, from: Offset) -> bool {
         from < self.gaps_end
     }
 
-    pub(super) const fn may_have_empty_batches(&self, from: Offset) -> bool {
+    pub(in crate::log) const fn may_have_empty_batches(&self, from: Offset) -> bool {
         from < self.empty_batches_end
     }
 
     /// Drops the batches that have a record at or above `end`.
-    pub(super) fn truncate(&mut self, end: Offset) {
+    pub(in crate::log) fn truncate(&mut self, end: Offset) {
         while self.batches.back().is_some_and(|batch| batch.next > end) {
             self.batches.pop_back();
         }
     }
 
     /// Drops the batches of the segments below `segment`.
-    pub(super) fn evict_below(&mut self, segment: Offset) {
+    pub(in crate::log) fn evict_below(&mut self, segment: Offset) {
         while self
             .batches
             .front()
@@ -68,14 +68,10 @@ impl TailIndex {
         }
     }
 
-    pub(super) fn clear(&mut self) {
-        self.batches.clear();
-    }
-
     /// Finds the batches from the one that holds `offset` on, up to `max_bytes` and wholly below `limit`.
     ///
     /// `None` when the batch is not here. The span is empty when its first batch is too large or not below the limit.
-    pub(super) fn find(
+    pub(in crate::log) fn find(
         &self,
         offset: Offset,
         limit: Offset,
@@ -119,8 +115,8 @@ impl TailIndex {
 mod tests {
     use super::*;
 
-    fn tail() -> TailIndex {
-        let mut tail = TailIndex::default();
+    fn tail() -> Positions {
+        let mut tail = Positions::default();
         for at in 0..6_u32 {
             let base = 10 + i64::from(at) * 2;
             let batch = Span {
