@@ -20,14 +20,18 @@ use super::{
     descriptors::{OpenFile, is_shortage},
     fault::fault,
     source::Source,
-    workers::{Job, locked, read_at_most},
+    workers::{Job, locked},
 };
-use crate::{shard::Buffers, sys::fill_cached};
+use crate::sys::{fill_cached, page_in};
 
 /// One read of a verification. The buffer stays in the core's own cache.
 const VERIFIED_AT_ONCE: usize = 128 << 10;
 /// How much is verified before it is sent, and how much a worker reads at once. Fewer, larger sends cost less.
 const WINDOW_BYTES: usize = 1 << 20;
+
+/// A reader that misses the page cache gets this many times as much read ahead. The system's own read-ahead is less than one
+/// fetch, so the disk would rest while the connection sends.
+const READ_AHEAD_FACTOR: usize = 6;
 
 /// How long bytes that were read count as cached. A wrong guess costs this thread one disk read.
 const CACHED_FOR: Duration = Duration::from_millis(100);
@@ -73,11 +77,26 @@ pub(crate) struct Cold {
 }
 
 impl Cold {
-    /// Reads the bytes to have them in the page cache, and to learn whether they can be read at all. Blocks.
-    pub(crate) fn warm(&self, buffers: &Buffers) -> io::Result<()> {
-        match read_at_most(buffers, &self.source, self.at, self.len)?.len() < self.len {
-            true => Err(io::ErrorKind::UnexpectedEof.into()),
-            false => Ok(()),
+    /// Brings the bytes into the page cache, and so learns whether they can be read at all. Blocks.
+    pub(crate) fn warm(&self) -> io::Result<()> {
+        let (mut at, end) = (self.at, self.at + self.len as u64);
+        while at < end {
+            match page_in(&self.source, at, (end - at) as usize) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(count) => at += count as u64,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the bytes that a sequential reader wants next. They may reach past the end of the file.
+    pub(crate) fn following(&self) -> Self {
+        Self {
+            source: Arc::clone(&self.source),
+            at: self.at + self.len as u64,
+            len: READ_AHEAD_FACTOR * self.len,
         }
     }
 }

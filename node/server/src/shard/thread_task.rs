@@ -299,8 +299,10 @@ impl Serving<'_> {
             Flushed::Blocked if !self.socket.poll_writable(context) => {}
             Flushed::Blocked | Flushed::Share => wake_after_io(context),
             Flushed::Cold(cold) => {
-                let (range, buffers) = (cold.clone(), self.task.buffers.clone());
-                self.warming = Some((cold, spawn_blocking(move || range.warm(&buffers).is_ok())));
+                let (range, following) = (cold.clone(), cold.following());
+                self.warming = Some((cold, spawn_blocking(move || range.warm().is_ok())));
+                // Nothing waits for this one, and a reader that needs those bytes meets their errors itself.
+                drop(spawn_blocking(move || following.warm()));
                 // The next poll waits for it.
                 context.waker().wake_by_ref();
             }

@@ -3,8 +3,9 @@
 use std::{
     fs::{self, File},
     io::{self, IoSliceMut},
-    os::fd::{AsRawFd as _, BorrowedFd},
+    os::fd::{AsFd as _, AsRawFd as _, BorrowedFd},
     path::Path,
+    sync::LazyLock,
 };
 
 use memmap2::MmapMut;
@@ -20,6 +21,16 @@ pub(super) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
         // Some file systems, such as overlayfs, cannot tell whether a read would block.
         Err(errno) if errno == Errno::AGAIN || is_unsupported(errno) => Ok(false),
         Err(errno) => Err(errno.into()),
+    }
+}
+
+pub(super) fn page_in(file: &File, at: u64, len: usize) -> io::Result<usize> {
+    // Sending the pages there copies nothing, and unlike POSIX_FADV_WILLNEED it waits, reports errors and gets large folios.
+    static NULL: LazyLock<Option<File>> =
+        LazyLock::new(|| File::options().write(true).open("/dev/null").ok());
+    match &*NULL {
+        Some(null) => send_file(null.as_fd(), file, at, len),
+        None => super::posix::page_in(file, at, len),
     }
 }
 

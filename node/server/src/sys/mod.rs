@@ -31,6 +31,11 @@ pub(crate) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
     dispatch!(fill_cached(file, at, bytes))
 }
 
+/// Brings up to `len` bytes of a file into the page cache, and returns how many; 0 at the end of the file. Blocks.
+pub(crate) fn page_in(file: &File, at: u64, len: usize) -> io::Result<usize> {
+    dispatch!(page_in(file, at, len))
+}
+
 /// Opens a file again, for direct I/O. That is a property of the descriptor, and other threads read through the first one.
 pub(crate) fn open_direct(file: &File) -> Option<File> {
     dispatch!(open_direct(file))

@@ -18,6 +18,10 @@ pub(super) fn fill_cached(_file: &File, _at: u64, _bytes: &mut [u8]) -> io::Resu
     Ok(false)
 }
 
+pub(super) fn page_in(file: &File, at: u64, len: usize) -> io::Result<usize> {
+    file.read_at(&mut vec![0; len.min(COPY_BYTES_MAX)], at)
+}
+
 pub(super) fn open_direct(_file: &File) -> Option<File> {
     None
 }
