@@ -62,7 +62,7 @@ impl MemoryBudget {
         (self.bytes / 32).max(1 << 20)
     }
 
-    /// Returns the share for the tail caches of all partitions.
+    /// Returns the share for the tails of all partitions.
     #[must_use]
     pub const fn tails(self) -> usize {
         self.bytes / 8

@@ -45,7 +45,7 @@ impl Writer<'_> {
         let (file, at) = (active.log.id.expect("it is open"), active.size.into());
         let is_reserved = (self.tail).reserves(active.base, self.durability.written_end());
         let op = match (is_reserved, data.clone()) {
-            (true, data) => FileOp::Reserve { file, data },
+            (true, data) => FileOp::Reserve { file, at, data },
             (false, data) => FileOp::Write { file, at, data },
         };
         let seq = self.env.storage.submit(self.env.owner, op).seq;

@@ -333,7 +333,7 @@ impl MetadataLog {
         self.log.integrity.survives_corrupt_reads = true;
     }
 
-    /// Frees the batches below `offset` in the tail cache.
+    /// Frees the batches below `offset` in the tail.
     pub(super) fn evict_below(&mut self, offset: Offset) {
         self.log.settle_below(offset);
     }

@@ -124,7 +124,7 @@ impl Digest {
                 let slices = parts.iter().flat_map(WriteData::slices);
                 slices.for_each(|bytes| self.0.write(bytes));
             }
-            FileOp::Reserve { file, data } => self.words(&[12, file.0, data.len() as u64]),
+            FileOp::Reserve { file, at, data } => self.words(&[12, file.0, *at, data.len() as u64]),
             FileOp::Read { file, at, len } => self.words(&[4, file.0, *at, (*len).into()]),
             FileOp::Truncate { file, len } => self.words(&[5, file.0, *len]),
             FileOp::Sync { files, dirs } => {

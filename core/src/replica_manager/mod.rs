@@ -395,7 +395,7 @@ impl ReplicaManager {
     }
 
     pub(crate) fn flush(&mut self, env: &mut Env<'_>) {
-        self.partitions.flush(env.io.storage);
+        self.partitions.flush(env.io.storage, env.io.now.instant);
     }
 
     /// Prepares the closing of all logs: no more are opened, and the journal is emptied.

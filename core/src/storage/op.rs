@@ -57,11 +57,13 @@ pub enum FileOp {
         /// A hint that nothing will read the bytes soon.
         bypasses_cache: bool,
     },
-    /// Sets disk space aside for a later [`Self::WriteMany`] of these bytes, and fails where writing them would. It changes no file,
-    /// and is ordered with no other operation.
+    /// Sets disk space aside for a later [`Self::WriteMany`] of these bytes, and fails where writing them would. It replaces the
+    /// file's reservations from `at` on, so an empty one cancels them. It changes no file, and waits for no other operation.
     Reserve {
         /// The open file that will get the bytes.
         file: FileId,
+        /// Position of the first byte.
+        at: u64,
         /// The bytes.
         data: WriteData,
     },

@@ -153,7 +153,7 @@ impl Cluster {
                     self.count("recovery-point-checkpoint");
                 }
             }
-            FileOp::Write { file, data, .. } | FileOp::Reserve { file, data } => {
+            FileOp::Write { file, data, .. } | FileOp::Reserve { file, data, .. } => {
                 if data.head.as_slice().len() >= HEADER
                     && let Some(partition_ref) = self.taps.segments.get(&(node, *file))
                 {

@@ -287,7 +287,7 @@ impl Disk {
                 self.write(*file, *at, parts)
             }
             FileOp::WriteMany { .. } => self.apply(&op.clone().joined()),
-            FileOp::Reserve { file, data } => self.reserve(*file, data.len()),
+            FileOp::Reserve { file, data, .. } => self.reserve(*file, data.len()),
             FileOp::Read { file, at, len } => self.read(*file, *at, *len).map(OpResult::Data),
             FileOp::Truncate { file, len } => self.truncate(*file, *len),
             FileOp::Sync { .. } => Ok(OpResult::Done),

@@ -111,6 +111,7 @@ fn large_and_small_batches_are_replayed() {
     disk.crash(Keep::None);
     let mut restarted = start(disk, 2, u64::MAX);
     assert_eq!(restarted.read_orders().1, 7);
+    host.wait(1_000);
     assert!(restarted.content("orders-0") == host.content("orders-0"));
     assert!(matches!(replayed(&restarted), Some((10_000.., false))));
 }

@@ -30,6 +30,7 @@ mod share;
 mod sick_node;
 pub(super) mod single;
 mod small_budget;
+mod tail;
 mod tiering;
 mod transaction;
 mod turns;

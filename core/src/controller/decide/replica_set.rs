@@ -29,7 +29,7 @@ pub(super) fn retarget(
     if replicas == partition.replicas && removing == partition.removing_replicas {
         return None;
     }
-    // A leader without followers has no tail cache; it gets one with a new epoch.
+    // A leader without followers keeps no batches for them; it starts to with a new epoch.
     let gains_followers = partition.replicas.len() == 1 && partition.leader != NO_LEADER;
     Some(PartitionChangeV1 {
         leader: gains_followers.then_some(partition.leader),

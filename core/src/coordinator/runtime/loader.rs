@@ -11,7 +11,6 @@ use crate::{
     ids::Offset,
     log::{FetchSlice, ReadError, ReadForm, ReadId, ReadOutcome, ReadRequest},
     planted::{Planted, PlantedSet},
-    storage::Part,
     time::Instant,
 };
 
@@ -144,15 +143,7 @@ impl Loader {
         if slice.next_offset <= self.next {
             return Err("the log returned no batch".into());
         }
-        // The tail cache may return a batch's header and records as separate parts.
-        let mut bytes = Vec::with_capacity(slice.size);
-        for part in &slice.parts {
-            match part {
-                Part::Bytes(part) => bytes.extend_from_slice(part),
-                Part::File(_) | Part::Cached(_) => unreachable!("the read asked for bytes"),
-            }
-        }
-        self.replay_batches(shard, &bytes)?;
+        self.replay_batches(shard, slice.contiguous())?;
         self.next = slice.next_offset;
         Ok(())
     }

@@ -64,7 +64,7 @@ impl Connections {
         self.memory.limit()
     }
 
-    /// Returns the size from which a response takes no more records from the tail caches or the object store.
+    /// Returns the size from which a response takes no more records from the tails or the object store.
     pub(in crate::frontend) const fn record_bytes_max(&self) -> usize {
         self.memory.limit() / 16
     }

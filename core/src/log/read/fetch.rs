@@ -129,6 +129,19 @@ impl Reader {
 
     /// Handles a fetch that may reach batches which are not in the file yet.
     fn fetch_unwritten(&mut self, src: &mut Source<'_>, fetch: Fetch) -> Next {
+        let (request, written_end) = (fetch.request, src.durability.written_end());
+        let is_far_behind = src.segments.find(fetch.segment).is_some_and(|segment| {
+            let entries = segment.memory().map_or(&[][..], |index| index.offsets());
+            let later = entries.partition_point(|it| it.offset(segment.base) < request.offset);
+            let room = |entry: &OffsetEntry| segment.written.saturating_sub(entry.position);
+            entries
+                .get(later)
+                .is_some_and(|it| room(it) > request.max_bytes)
+        });
+        if request.offset < written_end && (is_far_behind || src.tail.is_stalled()) {
+            return self.start_fetch(src, fetch.id, request.limited_to(written_end));
+        }
+
         if !src.tail.is_stalled() {
             src.tail.write(&mut Writing {
                 storage: src.env.storage,
@@ -140,11 +153,7 @@ impl Reader {
             return Next::Nothing;
         }
 
-        // The disk is full, so the reader gets the two parts in turn.
-        let (request, written_end) = (fetch.request, src.durability.written_end());
-        if request.offset < written_end {
-            return self.start_fetch(src, fetch.id, request.limited_to(written_end));
-        }
+        // The disk is full, so there is no other source.
         let slice = src.tail.read(&request, u32::MAX);
         respond(src, &request, slice.ok_or(ReadError::Offline))
     }

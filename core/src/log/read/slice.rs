@@ -1,7 +1,5 @@
 //! Selects the batches of a disk read that a reader gets as bytes.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 
 use super::Walk;
@@ -84,15 +82,12 @@ impl Selection {
 }
 
 impl FetchSlice {
-    /// Returns the batches of a read of bytes. The tail cache may return a batch's header and records as separate parts.
-    pub(crate) fn contiguous(&self) -> Cow<'_, [u8]> {
-        let parts = self
-            .parts
-            .iter()
-            .map(|part| &part.bytes().expect("the read asked for bytes")[..]);
-        match parts.collect::<Vec<&[u8]>>()[..] {
-            [only] => Cow::Borrowed(only),
-            ref parts => Cow::Owned(parts.concat()),
+    /// Returns the batches of a read of bytes, which has at most one part.
+    pub(crate) fn contiguous(&self) -> &[u8] {
+        match &self.parts[..] {
+            [] => &[],
+            [Part::Bytes(only)] => only,
+            _ => unreachable!("the read asked for bytes"),
         }
     }
 

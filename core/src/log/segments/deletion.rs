@@ -92,7 +92,7 @@ impl Segments {
     pub(in crate::log) fn delete_below_start(
         &mut self,
         env: &mut Env<'_>,
-        durability: &mut Durability,
+        durability: &Durability,
         producers: &mut Producers,
     ) -> Option<u64> {
         let end = durability.end();

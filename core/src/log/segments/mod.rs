@@ -32,6 +32,7 @@ use super::{
 use crate::{
     event::Event,
     ids::{Offset, TopicPartition},
+    storage::{EMPTY, FileOp, Owner, WriteData},
 };
 use deletion::Deletion;
 
@@ -179,6 +180,13 @@ impl Segments {
             .expect("a removed segment's writes are abandoned");
         segment.size = position;
         segment.first_timestamp = failed.savepoint.first_timestamp;
+
+        // The driver may have granted this reservation and later ones.
+        if let Some(file) = segment.log.id.filter(|_| failed.is_reserved) {
+            let (at, data) = (position.into(), WriteData::from_body(EMPTY));
+            env.storage
+                .submit(Owner::NOBODY, FileOp::Reserve { file, at, data });
+        }
 
         let (offsets, times) = segment
             .memory_mut()

@@ -38,7 +38,7 @@ impl Tail {
 
         if count > 0 {
             // Each part costs more to send than a few bytes cost to copy.
-            let is_joined = request.form == ReadForm::Bytes || slice.size / count < COPIED_BELOW;
+            let is_joined = request.form == ReadForm::Bytes || slice.size < count * COPIED_BELOW;
             slice.parts = match is_joined {
                 true => vec![Part::Bytes(join(batches.take(count), slice.size))],
                 false => batches.take(count).flat_map(parts).collect(),

@@ -11,7 +11,10 @@ use crate::{
         side_files::Failure,
     },
     planted::Planted,
-    storage::{FaultKind, FileOp, OpResult, Owner, StorageFault, StorageQueue, WriteData},
+    storage::{
+        FULL_DISK_PAUSE_MS, FaultKind, FileOp, OpResult, Owner, StorageFault, StorageQueue,
+        WriteData,
+    },
     time::Instant,
 };
 
@@ -28,8 +31,8 @@ pub(super) struct SegmentWriter {
     goal: Offset,
     /// The offset that the next fsync waits for.
     flush_goal: Option<Offset>,
-    /// The last write found the disk full. Only [`Log::write_aged_tail`] tries again.
-    is_stalled: bool,
+    /// The last write has failed. [`Log::write_tail`] tries again from this time on.
+    retry_at: Option<Instant>,
     cached_until: Instant,
 }
 
@@ -53,7 +56,7 @@ pub(in crate::log) struct Writing<'a> {
 
 impl SegmentWriter {
     pub(super) const fn is_stalled(&self) -> bool {
-        self.is_stalled
+        self.retry_at.is_some()
     }
 
     pub(super) fn bytes_in_flight(&self) -> usize {
@@ -63,7 +66,7 @@ impl SegmentWriter {
     /// Ignores the write to a segment that is deleted. That may have made room for the next.
     pub(super) fn abandon_below(&mut self, segment: Offset) {
         self.in_flight.take_if(|write| write.segment < segment);
-        self.is_stalled = false;
+        self.retry_at = None;
     }
 }
 
@@ -76,7 +79,7 @@ impl Tail {
 
     pub(in crate::log) fn continue_writing(&mut self, io: &mut Writing<'_>) {
         let (writer, written_end) = (&self.writer, io.durability.written_end());
-        if writer.in_flight.is_none() && !writer.is_stalled && written_end < writer.goal {
+        if writer.in_flight.is_none() && !writer.is_stalled() && written_end < writer.goal {
             // Later batches come along, since that costs no further write.
             let write = self.submit(io, written_end..io.durability.readable_end());
             assert!(write.is_some(), "an unwritten batch has left the tail");
@@ -87,7 +90,7 @@ impl Tail {
     /// Submits all that is not written, and awaits none of it. Returns the first segment that may have a write in flight.
     ///
     /// A truncation then reads the files, which hold what they would hold had each batch been written at once.
-    pub(in crate::log) fn write_for_truncation(&mut self, io: &mut Writing<'_>) -> Option<Offset> {
+    pub(in crate::log) fn write_for_truncation(&self, io: &mut Writing<'_>) -> Option<Offset> {
         let written_end = io.durability.written_end();
         let mut from = self
             .writer
@@ -159,7 +162,7 @@ impl Tail {
     }
 
     pub(in crate::log) const fn is_stalled(&self) -> bool {
-        self.writer.is_stalled
+        self.writer.is_stalled()
     }
 
     /// Notes that a reader gets the active segment's batches from the file.
@@ -175,22 +178,28 @@ impl Tail {
 }
 
 impl Log {
-    /// Writes the tail because it has waited long enough. This also retries after a full disk.
-    pub(crate) fn write_aged_tail(&mut self, storage: &mut StorageQueue) {
+    /// Writes the confirmed batches. After a full disk, it does so only once the pause is over.
+    pub(crate) fn write_tail(&mut self, storage: &mut StorageQueue, now: Instant) {
         let (tail, mut io) = self.writing(storage);
-        if tail.writer.in_flight.is_none() {
-            // Appends stay refused until the write has succeeded.
-            let is_stalled = std::mem::take(&mut tail.writer.is_stalled);
-            tail.write(&mut io);
-            tail.writer.is_stalled = is_stalled && tail.writer.in_flight.is_some();
+        let retry_at = (tail.writer.retry_at).take_if(|at| *at <= now);
+        tail.write(&mut io);
+        // Appends stay refused until the write has succeeded.
+        if retry_at.is_some() && tail.writer.in_flight.is_some() {
+            tail.writer.retry_at = retry_at;
         }
     }
 
     /// Frees as much of the tail as possible: at once what is written, and the rest by writing it.
-    pub(crate) fn release_tail(&mut self, storage: &mut StorageQueue) {
-        let (tail, mut io) = self.writing(storage);
-        tail.evict_below(io.durability.written_end());
-        tail.write(&mut io);
+    pub(crate) fn release_tail(&mut self, storage: &mut StorageQueue, now: Instant) {
+        let written_end = self.written_end();
+        self.tail_mut().evict_below(written_end);
+        self.write_tail(storage, now);
+    }
+
+    /// Returns whether an fsync waits for a write that is under way.
+    pub(crate) fn is_writing_for_flush(&self) -> bool {
+        let writer = &self.tail().writer;
+        writer.flush_goal.is_some() && !writer.is_stalled() && !self.is_flush_due()
     }
 
     /// Returns whether the batches that an fsync waited for are written.
@@ -206,12 +215,13 @@ impl Log {
     ) -> Result<(), Failure> {
         let mut w = self.writer(cx);
         let mut write = (w.tail.writer.in_flight.take()).expect("the completion is awaited");
+        let retry_at = w.env.now.instant.plus_millis(FULL_DISK_PAUSE_MS);
         let counts_short_write = w.env.planted.has(Planted::TORN_SEGMENT_WRITE_COUNTS);
 
         match result {
             Err(fault) if fault.kind != FaultKind::NoSpace => {
                 let file = w.env.path(write.segment, FileKind::Log);
-                w.tail.writer.is_stalled = true;
+                w.tail.writer.retry_at = Some(retry_at);
                 if w.tail.first_held.is_some() {
                     // The journal may have the only copy, and can never let go of it. A replay at the next start tries again.
                     return Err(Failure::Sync(file, fault));
@@ -222,11 +232,11 @@ impl Log {
             }
             // Another process took the reserved space. The batches stay, and no further one is accepted.
             Err(_) if !counts_short_write => {
-                w.tail.writer.is_stalled = true;
+                w.tail.writer.retry_at = Some(retry_at);
                 w.report_disk_full(write.segment);
             }
             Ok(_) | Err(_) => {
-                w.tail.writer.is_stalled = false;
+                w.tail.writer.retry_at = None;
                 if w.env.planted.has(Planted::TAIL_DROPPED_UNWRITTEN) {
                     let confirmed = w.tail.batches_in(write.next..w.durability.readable_end());
                     let last = confirmed

@@ -301,7 +301,7 @@ fn truncatable_records_are_never_sent_from_their_pages() {
                     !is_zero_copy || slice.next_offset <= settled,
                     "{settled} {offset}"
                 );
-                // A file range ends with its segment; a read from the tail cache does not.
+                // A file range ends with its segment; a read from the tail does not.
                 let ranged = host.request(offset);
                 let ranged = host.read(ranged).unwrap();
                 let (bytes, ranged) = (host.bytes(&slice), host.bytes(&ranged));

@@ -42,6 +42,8 @@ pub(crate) struct GroupCommit {
     is_queued: Vec<bool>,
     /// Logs whose next batches can be journaled only after their fsync in flight.
     after_fsync: BTreeSet<SlotId>,
+    /// Logs whose tails are being written for an fsync.
+    writing: BTreeSet<SlotId>,
     committing: Vec<(SlotId, PendingCommit)>,
     /// Deleted partitions that the journal holds. A replay must not find a successor under their names.
     unlinked: BTreeMap<SlotId, TopicPartition>,
@@ -57,6 +59,7 @@ impl GroupCommit {
             queue: VecDeque::new(),
             is_queued: Vec::new(),
             after_fsync: BTreeSet::new(),
+            writing: BTreeSet::new(),
             committing: Vec::new(),
             unlinked: BTreeMap::new(),
             is_closing: false,
@@ -89,6 +92,9 @@ impl GroupCommit {
             self.enqueue(slot);
         } else if is_dirty {
             self.flusher.mark_dirty(slot);
+        }
+        if !self.writing.is_empty() && !partition.log.is_writing_for_flush() {
+            self.writing.remove(&slot);
         }
         if partition.log.is_flush_due() {
             self.flusher.mark_dirty(slot);
@@ -177,10 +183,18 @@ impl GroupCommit {
         }
         self.submit_journal(storage, slots, !tails.is_exceeded());
 
+        // Logs that began together stay together. A request waits for its slowest log, so a log that ran ahead would only make
+        // smaller writes and more fsyncs.
+        if !self.writing.is_empty() {
+            return;
+        }
         self.flusher.submit(storage, |slot, storage, set| {
             let partition = get(slots, slot)?;
             let flush = partition.flush_set(storage, set);
             tails.count(slot, partition.log.tail().usage());
+            if partition.log.is_writing_for_flush() {
+                self.writing.insert(slot);
+            }
             // The fsync leaves out the batches that arrived during its write.
             if flush.is_some()
                 && partition.is_durable()
@@ -304,6 +318,7 @@ impl GroupCommit {
     pub(crate) fn is_idle(&self) -> bool {
         let journal = self.journal.as_ref().filter(|_| self.is_closing);
         self.flusher.is_idle()
+            && self.writing.is_empty()
             && self.queue.is_empty()
             && self.committing.is_empty()
             && journal.is_none_or(Journal::is_empty)

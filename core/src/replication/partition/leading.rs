@@ -35,7 +35,7 @@ impl Partition {
             epoch: leadership.epoch(),
             start: leadership.epoch_start(),
         });
-        // Only followers read uncommitted records, so the tail cache is off without them.
+        // Only followers read uncommitted records, so the tail keeps none without them.
         self.log
             .keep_unsettled(leadership.followers().next().is_some());
         self.role = Role::Leading(Box::new(leadership), ParkedAcks::default());

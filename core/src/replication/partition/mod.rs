@@ -238,7 +238,7 @@ impl Partition {
 
     /// Frees the tail's memory, and with it the requests that its batches are slices of.
     pub(crate) fn release_tail(&mut self, log: &mut LogContext<'_>) {
-        self.log.release_tail(log.storage);
+        self.log.release_tail(log.storage, log.now.instant);
     }
 
     /// Handles the completed fsync of a flush set.

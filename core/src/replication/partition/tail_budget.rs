@@ -97,6 +97,7 @@ impl TailBudget {
         &mut self,
         storage: &mut StorageQueue,
         slots: &mut [Option<Box<Partition>>],
+        now: Instant,
     ) {
         let is_short = |budget: &Self| {
             budget.total.bytes - budget.total.writing_bytes > budget.limit - budget.limit / 4
@@ -106,17 +107,13 @@ impl TailBudget {
         }
         Capacity::TailMemory.mark_full(self.planted);
 
-        let now = self
-            .queue
-            .back()
-            .map_or(Instant::ORIGIN, |(_, since)| *since);
         // A release frees nothing while the log's last write is in flight, so the search is bounded.
         for _ in 0..self
             .queue
             .len()
             .min(Capacity::PartitionSlice.size(self.planted))
         {
-            self.visit_oldest(slots, now, |log| log.release_tail(storage));
+            self.visit_oldest(slots, now, |log| log.release_tail(storage, now));
             if !is_short(self) {
                 break;
             }
@@ -134,7 +131,7 @@ impl TailBudget {
             if self.deadline().is_none_or(|at| at > now) {
                 break;
             }
-            self.visit_oldest(slots, now, |log| log.write_aged_tail(storage));
+            self.visit_oldest(slots, now, |log| log.write_tail(storage, now));
         }
     }
 

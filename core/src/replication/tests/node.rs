@@ -253,7 +253,7 @@ impl Broker {
                 break;
             }
         }
-        self.partitions.flush(&mut self.storage);
+        self.partitions.flush(&mut self.storage, now(ms).instant);
         while let Some(op) = self.storage.pop() {
             self.waiting.push((disk.tick, op));
         }

@@ -1,6 +1,6 @@
 //! Encodes Fetch responses, versions 4 to 18, with gaps for zero-copy records.
 //!
-//! Records are ranges of segment files or slices of the tail cache. The encoder needs only their lengths.
+//! Records are ranges of segment files or slices of the tail. The encoder needs only their lengths.
 
 use bytes::Bytes;
 use kacrab_protocol::{KafkaString, KafkaUuid};

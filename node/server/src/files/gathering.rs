@@ -81,6 +81,10 @@ impl GatheredWrite {
         self.parts.iter().map(WriteData::len).sum()
     }
 
+    fn end(&self) -> u64 {
+        self.at + self.len() as u64
+    }
+
     pub(super) const fn target(&self) -> &Arc<OpenFile> {
         &self.target
     }
@@ -113,7 +117,7 @@ impl GatheredWrite {
         slices: &[IoSlice<'_>],
         buffers: &AlignedBuffers,
     ) -> io::Result<u64> {
-        let end = (self.at + self.len() as u64) / BLOCK * BLOCK;
+        let end = self.end() / BLOCK * BLOCK;
         let mut position = self.at / BLOCK * BLOCK;
         if end <= self.at {
             return Ok(self.at);
@@ -153,7 +157,7 @@ impl GatheredWrite {
     pub(super) fn finish(self, buffers: &AlignedBuffers) -> Done {
         let result = self.perform(buffers).map(|()| OpResult::Done);
         let (id, result) = (self.id, result.map_err(|error| fault(&error)));
-        Done::Gathered(Completion { id, result }, self.file, self.len())
+        Done::Gathered(Completion { id, result }, self.file, self.end())
     }
 }
 
@@ -169,7 +173,7 @@ impl Files {
         let target = match self.table.handle_for_write(file) {
             Ok(target) => target,
             Err(error) => {
-                self.release_reservation(file, usize::MAX);
+                self.release_reservation(file, u64::MAX);
                 return Some(Err(error));
             }
         };
@@ -203,9 +207,9 @@ impl Files {
         self.release_reservation(
             file,
             if result.is_ok() {
-                write.len()
+                write.end()
             } else {
-                usize::MAX
+                u64::MAX
             },
         );
         Some(result)
@@ -215,16 +219,16 @@ impl Files {
     pub(crate) fn on_gathered(
         &mut self,
         completion: Completion,
-        (file, bytes): (FileId, usize),
+        (file, end): (FileId, u64),
         completed: &mut Vec<Completion>,
     ) {
         // After a failure the space is gone, and the core refuses further appends itself.
         self.release_reservation(
             file,
             if completion.result.is_ok() {
-                bytes
+                end
             } else {
-                usize::MAX
+                u64::MAX
             },
         );
         let (files, completions) = (vec![file], vec![completion]);

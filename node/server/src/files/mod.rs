@@ -220,8 +220,8 @@ impl Files {
 
     /// Runs an operation or submits it to a worker. A write may be buffered until [`write_pending`](Self::write_pending).
     pub(crate) fn submit(&mut self, op: StorageOp, completed: &mut Vec<Completion>) {
-        if let FileOp::Reserve { file, data } = &op.op {
-            return self.reserve_space(op.id, *file, data);
+        if let FileOp::Reserve { file, at, data } = &op.op {
+            return self.reserve_space(op.id, (*file, *at), data);
         }
         if let Some(entry) = file_of(&op.op).and_then(|file| self.table.entry(file))
             && entry.order.holds_back(&op.op)
@@ -396,7 +396,7 @@ impl Files {
             FileOp::Remove { path } => self.remove(&path).map(done),
             FileOp::RemoveDir { dir } => return self.remove_dir(id, &dir),
             FileOp::Close { file } => {
-                self.release_reservation(file, usize::MAX);
+                self.release_reservation(file, u64::MAX);
                 if let Some(removed) = self.table.close(file) {
                     self.workers.submit([Job::CloseUnlinked(removed)]);
                 }
@@ -425,7 +425,7 @@ impl Files {
     }
 
     fn truncate(&mut self, file: FileId, len: u64) -> io::Result<()> {
-        self.release_reservation(file, usize::MAX);
+        self.release_reservation(file, u64::MAX);
         let handle = self.table.handle(file)?;
         if let Some(entry) = self.table.entry(file) {
             if entry.is_new && len == 0 {

@@ -3,6 +3,8 @@
 //! A reservation is only a count, which the [reserve](super::reserve) takes off the free space. Another process can still take that
 //! space. The write then uses the reserve, and if that is gone too, the core keeps its batches and tries again.
 
+use std::ops::Range;
+
 use rustix::io::Errno;
 use seedlog_core::storage::{Completion, FileId, OpId, OpResult, WriteData};
 
@@ -31,30 +33,47 @@ impl Reservations {
 }
 
 impl Files {
-    pub(super) fn reserve_space(&mut self, id: OpId, file: FileId, data: &WriteData) {
-        let fits = !data.leaves_reserve || self.has_room(file, data, data.len());
-        let result = match self.table.entry(file) {
-            Some(entry) if fits => {
-                entry.reserved += data.len();
-                self.reserve.promised += data.len();
-                Ok(OpResult::Done)
+    pub(super) fn reserve_space(&mut self, id: OpId, (file, at): (FileId, u64), data: &WriteData) {
+        // Opening the file again shows whether it is still there. Records must not be acknowledged for one that is gone.
+        let result = self.table.handle(file).and_then(|_| {
+            match !data.leaves_reserve || self.has_room(file, data, data.len()) {
+                true => Ok(OpResult::Done),
+                false => Err(Errno::NOSPC.into()),
             }
-            Some(_) => Err(fault(&Errno::NOSPC.into())),
-            None => Err(fault(&Errno::NOENT.into())),
-        };
+        });
+        if result.is_ok() || data.is_empty() {
+            self.change_reservation(file, |reserved| {
+                let start = if reserved.is_empty() {
+                    at
+                } else {
+                    reserved.start.min(at)
+                };
+                start..at + data.len() as u64
+            });
+        }
 
         self.hot.on_write(file, data.len());
-        let turn = &mut self.reservations;
+        let (turn, result) = (
+            &mut self.reservations,
+            result.map_err(|error| fault(&error)),
+        );
         turn.completions.push(Completion { id, result });
         (turn.bytes, turn.last_file) = (turn.bytes + data.len(), Some(file));
     }
 
-    /// Ends up to `bytes` of a file's reservation.
-    pub(super) fn release_reservation(&mut self, file: FileId, bytes: usize) {
+    /// Ends a file's reservations below a position.
+    pub(super) fn release_reservation(&mut self, file: FileId, end: u64) {
+        self.change_reservation(file, |reserved| {
+            end.clamp(reserved.start, reserved.end)..reserved.end
+        });
+    }
+
+    fn change_reservation(&mut self, file: FileId, change: impl FnOnce(Range<u64>) -> Range<u64>) {
+        let len = |range: &Range<u64>| (range.end - range.start) as usize;
         if let Some(entry) = self.table.entry(file) {
-            let released = bytes.min(entry.reserved);
-            entry.reserved -= released;
-            self.reserve.promised -= released;
+            self.reserve.promised -= len(&entry.reserved);
+            entry.reserved = change(entry.reserved.clone());
+            self.reserve.promised += len(&entry.reserved);
         }
     }
 }

@@ -97,8 +97,8 @@ impl Job {
 pub(crate) enum Done {
     /// An operation of the core, and the file whose waiting operations it unblocks.
     Storage(Completion, Option<FileId>),
-    /// A write of this many bytes to a file has ended.
-    Gathered(Completion, FileId, usize),
+    /// A write to a file, up to this position, has ended.
+    Gathered(Completion, FileId, u64),
     /// The creator thread has finished an entry.
     Created,
     /// An I/O thread has finished a job.
@@ -264,7 +264,7 @@ impl Shared {
                 Some(Done::Storage(Completion { id, result }, Some(file)))
             }
             Job::Warm { connection, cold } => {
-                let result = cold.warm(&self.buffers).map_err(|error| fault(&error));
+                let result = cold.warm().map_err(|error| fault(&error));
                 Some(Done::Warmed(connection, result))
             }
             Job::RemoveDir { id, path } => {

@@ -405,8 +405,8 @@ impl Shard {
                 self.feed_completions();
                 self.process_effects();
             }
-            Done::Gathered(completion, file, bytes) => {
-                (self.files).on_gathered(completion, (file, bytes), &mut self.completed);
+            Done::Gathered(completion, file, end) => {
+                (self.files).on_gathered(completion, (file, end), &mut self.completed);
                 self.feed_completions();
                 self.process_effects();
             }

@@ -38,7 +38,7 @@ pub(super) struct Sender {
     replica_epoch: i64,
     least_bytes: usize,
     most_bytes: usize,
-    /// A response that has this much from the tail caches or the object store takes no more from there.
+    /// A response that has this much from the tails or the object store takes no more from there.
     pub(super) memory_bytes_max: usize,
     /// It is a registered broker, not just a client that claims a replica id.
     pub(super) is_broker: bool,

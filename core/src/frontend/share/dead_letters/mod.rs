@@ -263,7 +263,7 @@ impl DeadLetters {
             .as_ref()
             .map(FetchSlice::contiguous)
             .unwrap_or_default();
-        letters.fill(due().filter(|it| offsets.contains(&it.offset)), &log);
+        letters.fill(due().filter(|it| offsets.contains(&it.offset)), log);
         let batch;
         (batch, job.offsets) = letters.build().map_err(|error| error.to_string())?;
         self.calls

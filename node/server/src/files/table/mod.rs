@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     fs::File,
     io,
+    ops::Range,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::{
@@ -73,8 +74,8 @@ pub(crate) struct Entry {
     pub(super) is_committed: bool,
     /// A change from this position on reaches no other name of the file. An earlier one is [checked](super::unsharing).
     pub(super) own_from: u64,
-    /// The size of the [reservations](super::reservations) that are not written.
-    pub(super) reserved: usize,
+    /// The positions that are [reserved](super::reservations) and not written.
+    pub(super) reserved: Range<u64>,
     pub(super) order: Order,
     /// Shared with unsent ranges.
     pub(super) truncations: Arc<Truncations>,
@@ -202,7 +203,7 @@ impl Table {
                 is_new,
                 is_committed: false,
                 own_from: if is_own { 0 } else { u64::MAX },
-                reserved: 0,
+                reserved: 0..0,
                 order: Order::default(),
                 truncations: Arc::default(),
                 unpinned: Weak::new(),

@@ -91,7 +91,7 @@ fn only_a_write_that_bypasses_the_cache_leaves_nothing_there() {
 }
 
 #[test]
-fn reserved_space_is_given_to_nobody_else_until_it_is_written_or_its_file_is_closed() {
+fn reserved_space_is_given_to_nobody_else_until_it_is_written_or_cancelled() {
     let dir = tempfile::tempdir().unwrap();
     let (mut host, mut queue, file) = open_segment(dir.path());
     // The disk's own reserve is 4 MiB.
@@ -107,10 +107,14 @@ fn reserved_space_is_given_to_nobody_else_until_it_is_written_or_its_file_is_clo
             .map(drop)
             .map_err(|it| it.kind)
     };
-    let reserve = || FileOp::Reserve { file, data: data() };
+    let reserve = |at| FileOp::Reserve {
+        file,
+        at,
+        data: data(),
+    };
 
-    assert_eq!([submit(reserve()), submit(reserve())], [Ok(()); 2]);
-    assert_eq!(submit(reserve()), Err(FaultKind::NoSpace));
+    assert_eq!([submit(reserve(0)), submit(reserve(1000))], [Ok(()); 2]);
+    assert_eq!(submit(reserve(2000)), Err(FaultKind::NoSpace));
     assert_eq!(
         submit(FileOp::Write {
             file,
@@ -130,7 +134,32 @@ fn reserved_space_is_given_to_nobody_else_until_it_is_written_or_its_file_is_clo
         }),
         Ok(())
     );
-    assert_eq!(submit(reserve()), Ok(()));
-    assert_eq!(submit(FileOp::Close { file }), Ok(()));
+    assert_eq!(submit(reserve(2000)), Ok(()));
+    let data = WriteData::from_body(Bytes::new());
+    assert_eq!(
+        submit(FileOp::Reserve {
+            file,
+            at: 2000,
+            data
+        }),
+        Ok(())
+    );
+    assert_eq!(
+        host.files.write_backlog(0),
+        1000,
+        "the last one is cancelled"
+    );
+    run(&mut host, &mut queue, FileOp::Close { file }).unwrap();
     assert_eq!(host.files.write_backlog(0), 0);
+}
+
+#[test]
+fn no_space_is_reserved_in_a_file_that_was_removed_while_it_was_idle() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut host, mut queue, file) = open_segment(dir.path());
+    (0..200).for_each(|_| host.files.close_unused());
+    fs::remove_file(dir.path().join("0.log")).unwrap();
+    let (at, data) = (0, records(vec![7; 100]));
+    let result = run(&mut host, &mut queue, FileOp::Reserve { file, at, data });
+    assert_eq!(result.unwrap_err().kind, FaultKind::NotFound);
 }

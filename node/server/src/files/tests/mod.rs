@@ -52,9 +52,9 @@ impl Host for RealFiles {
                 Some(Done::Storage(completion, file)) => {
                     self.files.on_done(completion, file, &mut completed);
                 }
-                Some(Done::Gathered(completion, file, bytes)) => {
+                Some(Done::Gathered(completion, file, end)) => {
                     self.files
-                        .on_gathered(completion, (file, bytes), &mut completed);
+                        .on_gathered(completion, (file, end), &mut completed);
                 }
                 Some(Done::Copied(copied)) => self.files.on_copied(copied, &mut completed),
                 Some(Done::Unshared(replacement, result)) => {
