@@ -95,6 +95,12 @@ macro_rules! drills {
 drills! {
     /// A replica counts towards an acknowledgement only after its fsync.
     fn b33_response_before_fsync_is_found: Single, Plain, B33, 0;
+    /// A batch stays in the tail until it is written.
+    fn b259_tail_dropped_before_its_write_is_found: Single, Plain, B259, 0;
+    /// The journal keeps a batch until its segment is written and fsynced.
+    fn b260_checkpoint_retired_before_the_write_is_found: Single, Plain, B260, 0;
+    /// A segment write that a full disk has torn is repeated.
+    fn b261_torn_segment_write_is_found: Single, Plain, B261, 0;
     /// A checkpoint becomes durable after the data that it refers to.
     fn b34_checkpoint_saved_before_its_data_is_found: Single, Plain, B34, 0;
     /// A failed fsync is fatal; a later successful one proves nothing.

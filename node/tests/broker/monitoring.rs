@@ -119,10 +119,14 @@ fn metrics_count_requests_and_are_all_in_the_book() {
 fn scrub_keeps_its_rate_and_reports_the_only_replica_without_taking_it_offline() {
     let mut node = Node::start("seedlog.scrub.bytes.per.second=0\nseedlog.scrub.interval.ms=100\n");
     node.client.await_topic("t");
-    for _ in 0..100 {
+    let segment = node.site.partition("t", 0).join("00000000000000000000.log");
+    let size = || fs::metadata(&segment).unwrap().len();
+    node.client.append("t", &[0; 1_000]).unwrap();
+    let batch_bytes = size();
+    for _ in 1..100 {
         node.client.append("t", &[0; 1_000]).unwrap();
     }
-    let segment = node.site.partition("t", 0).join("00000000000000000000.log");
+    wait_until("the segment write", || size() == 100 * batch_bytes);
     let mut bytes = fs::read(&segment).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&segment, bytes).unwrap();

@@ -200,6 +200,19 @@ impl Case {
 
 /// Returns the content of all logs, which include the metadata, groups and transactions.
 fn stored(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    // A record reaches its segment up to a second after its acknowledgement.
+    let mut before = segments(dir);
+    loop {
+        std::thread::sleep(std::time::Duration::from_millis(1_500));
+        let after = segments(dir);
+        if after == before {
+            return after;
+        }
+        before = after;
+    }
+}
+
+fn segments(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let list = |dir: PathBuf| {
         fs::read_dir(dir)
             .into_iter()
@@ -254,8 +267,9 @@ fn unauthorized_requests_get_the_error_of_kafka_and_store_nothing() {
             Some((_, resource)) => case.assert_denied(&response, *resource),
             None => assert_eq!(case.denials(&response), [].into(), "{case:?}"),
         }
-        assert!(stored(dir.path()) == before, "{case:?}");
+        assert!(segments(dir.path()) == before, "{case:?}");
     }
+    assert!(stored(dir.path()) == before);
     assert!(
         node.send::<m::ListGroupsRequestData>("admin", 0, Style::Valid(0))
             .groups

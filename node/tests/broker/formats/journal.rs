@@ -21,10 +21,11 @@ fn write(site: &Site) {
     client.await_topic("t");
     let find = |bytes: &[u8], value: &[u8]| bytes.windows(value.len()).position(|it| it == value);
     let segment = site.partition("t", 0).join("00000000000000000000.log");
-    let mut ends = vec![0];
-    for number in 0..RECORDS {
+    // A segment's first batch is written before its acknowledgement.
+    client.append("t", &value(0)).unwrap();
+    let batch_bytes = fs::metadata(&segment).unwrap().len();
+    for number in 1..RECORDS {
         client.append("t", &value(number)).unwrap();
-        ends.push(fs::metadata(&segment).unwrap().len());
     }
     broker.kill();
     let journal = fs::read(site.log_dir().join("journal")).unwrap();
@@ -33,7 +34,8 @@ fn write(site: &Site) {
         .unwrap();
     assert!(last_in_place < RECORDS - 1, "the journal was not used");
     let file = fs::File::options().write(true).open(segment).unwrap();
-    file.set_len(ends[last_in_place + 1] + 10).unwrap();
+    file.set_len((last_in_place as u64 + 1) * batch_bytes + 10)
+        .unwrap();
 }
 
 fn verify(site: &Site) {
