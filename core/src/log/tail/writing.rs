@@ -222,12 +222,11 @@ impl Log {
             Err(fault) if fault.kind != FaultKind::NoSpace => {
                 let file = w.env.path(write.segment, FileKind::Log);
                 w.tail.writer.retry_at = Some(retry_at);
-                if w.tail.first_held.is_some() {
-                    // The journal may have the only copy, and can never let go of it. A replay at the next start tries again.
-                    return Err(Failure::Sync(file, fault));
+                // While the journal holds the log, it may have the only copy, so the offline log goes on trying.
+                if w.tail.first_held.is_none() {
+                    w.tail.truncate(w.durability.written_end());
+                    w.durability.forget_unwritten();
                 }
-                w.tail.truncate(w.durability.written_end());
-                w.durability.forget_unwritten();
                 return Err(Failure::Fault(file, fault));
             }
             // Another process took the reserved space. The batches stay, and no further one is accepted.
