@@ -245,7 +245,9 @@ fn only_the_torn_tail_is_truncated() {
         node: NodeId(1),
         down_ms: 5,
     };
+    // With the journal, a replay repairs most torn writes, and recovery has nothing to truncate.
     let scenario = scenario("only_the_torn_tail_is_truncated")
+        .property("seedlog.journal.bytes", "0")
         .fault(torn(5, 900), kill.clone())
         .fault(torn(9, 500), kill.clone())
         .fault(torn(14, 10), kill);
