@@ -29,9 +29,6 @@ impl Digest {
     }
 
     /// Adds an effect.
-    ///
-    /// # Panics
-    /// If it is not [assembled](Effect::assemble).
     pub fn add_effect(&mut self, effect: &Effect) {
         match effect {
             Effect::Send { connection, frame } => {
