@@ -83,9 +83,10 @@ impl Selection {
 
 impl FetchSlice {
     /// Returns the batches of a read of bytes, which has at most one part.
-    pub(crate) fn contiguous(&self) -> &[u8] {
+    pub(crate) fn contiguous(&self) -> &Bytes {
+        static NONE: Bytes = Bytes::new();
         match &self.parts[..] {
-            [] => &[],
+            [] => &NONE,
             [Part::Bytes(only)] => only,
             _ => unreachable!("the read asked for bytes"),
         }

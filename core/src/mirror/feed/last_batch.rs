@@ -4,7 +4,6 @@ use crate::{
     batch::{Batch, BatchHeader, HEADER_SIZE},
     log::FetchSlice,
     mirror::batches,
-    storage::Part,
 };
 
 #[derive(Debug)]
@@ -17,14 +16,11 @@ pub(super) struct LastBatch {
 impl LastBatch {
     /// Takes the result of reading one batch. Returns `None` if there is none.
     pub(super) fn of(slice: &FetchSlice, wants_digest: bool) -> Option<Self> {
-        let mut parts = slice.parts.iter().map(|part| match part {
-            Part::Bytes(bytes) => &bytes[..],
-            Part::File(_) | Part::Cached(_) => unreachable!("the read asked for bytes"),
-        });
-        let whole = wants_digest.then(|| Vec::from_iter(parts.clone()).concat());
+        let bytes = slice.contiguous();
+        let batch = wants_digest.then(|| Batch::split(bytes)).flatten();
         Some(Self {
-            head: *parts.next()?.first_chunk()?,
-            digest: whole.and_then(|bytes| batches::digest(&Batch::split(&bytes.into())?)),
+            head: *bytes.first_chunk()?,
+            digest: batch.and_then(|batch| batches::digest(&batch)),
         })
     }
 

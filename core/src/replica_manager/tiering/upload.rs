@@ -24,7 +24,6 @@ use crate::{
     },
     replica_manager::{Env, Origin},
     replication::{ByteRateLimiter, Partitions, RateLimit, SlotId, Tiers},
-    storage::Part,
     time::Instant,
 };
 
@@ -295,33 +294,25 @@ impl Upload {
     }
 
     fn on_slice(&mut self, partitions: &mut Partitions, slice: &FetchSlice) {
-        let parts = slice.parts.iter().map(|part| match part {
-            Part::Bytes(bytes) => bytes.clone(),
-            Part::File(_) | Part::Cached(_) => unreachable!("the read asked for bytes"),
-        });
-        let mut parts: Vec<Bytes> = parts.collect();
+        let mut batches = slice.contiguous().clone();
         let mut end = slice.next_offset;
         let mut ends_chunk = self.chunk.len() + 1 == BLOCKS_PER_CHUNK;
         if let Some(Original {
             layout, partial, ..
         }) = &mut self.original
         {
-            partial.0.append(&mut parts);
             if slice.size > 0 {
+                partial.0.push(batches);
                 partial.1 = end;
                 if end < layout.front().map_or(self.end, |it| it.end) {
                     return;
                 }
             }
             end = partial.1;
-            parts = std::mem::take(&mut partial.0);
+            batches = std::mem::take(&mut partial.0).concat().into();
             layout.pop_front();
             ends_chunk = layout.front().map_or(ends_chunk, |it| it.position == 0);
         }
-        let batches = match &parts[..] {
-            [only] => only.clone(),
-            parts => parts.concat().into(),
-        };
         let log = partitions
             .get(self.slot)
             .expect("the upload is wanted")

@@ -1,7 +1,5 @@
 //! Rejects unsafe truncations, and backs up possibly acknowledged records before a follower truncates them.
 
-use bytes::Bytes;
-
 use super::{Elections, Partition, Role};
 use crate::{
     capacity::Capacity,
@@ -18,8 +16,8 @@ use crate::{
         following::{Stage, Truncation},
     },
     storage::{
-        Completion, FaultKind, FileId, FileOp, FilePath, Generation, OpId, Owner, Part,
-        StorageFault, SyncTarget, WriteData,
+        Completion, FaultKind, FileId, FileOp, FilePath, Generation, OpId, Owner, StorageFault,
+        SyncTarget, WriteData,
     },
 };
 
@@ -245,19 +243,13 @@ impl Partition {
         if slice.next_offset < self.log.end() {
             Capacity::TailBackupBytes.mark_if_batches_fill(log.planted, slice.size);
         }
-        let mut body = Vec::with_capacity(slice.size);
-        for part in &slice.parts {
-            match part {
-                Part::Bytes(bytes) => body.extend_from_slice(bytes),
-                Part::File(_) | Part::Cached(_) => unreachable!("the read asked for bytes"),
-            }
-        }
+        let body = slice.contiguous().clone();
         let (file, at) = (backup.file.expect("the file is open"), backup.position);
         backup.next = slice.next_offset;
         backup.position += body.len() as u64;
         let data = WriteData {
             leaves_reserve: true,
-            ..WriteData::from_body(Bytes::from(body))
+            ..WriteData::from_body(body)
         };
         backup.submit(log, Step::Write, FileOp::Write { file, at, data });
     }

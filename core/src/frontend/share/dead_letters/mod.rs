@@ -259,10 +259,7 @@ impl DeadLetters {
             job.content,
             services.planted,
         );
-        let log = slice
-            .as_ref()
-            .map(FetchSlice::contiguous)
-            .unwrap_or_default();
+        let log = slice.as_ref().map_or(&[][..], |it| it.contiguous());
         letters.fill(due().filter(|it| offsets.contains(&it.offset)), log);
         let batch;
         (batch, job.offsets) = letters.build().map_err(|error| error.to_string())?;
