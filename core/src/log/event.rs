@@ -116,9 +116,10 @@ pub enum LogEvent {
         /// Whether the directory contains no records.
         is_empty: bool,
     },
-    /// An fsync failed, so the durable state of the whole log directory is unknown.
+    /// The whole log directory has failed: after a failed fsync its durable state is unknown, or a segment that the journal holds
+    /// stays unwritable.
     SyncFailed {
-        /// The file or directory of the fsync.
+        /// The file or directory that has failed.
         path: FilePath,
         /// The storage error.
         fault: StorageFault,

@@ -69,7 +69,7 @@ impl Log {
     }
 
     /// Returns the position and the size of the readable records that are not flushed, if one segment and the tail have them all.
-    fn unflushed_bytes(&self) -> Option<(u32, usize)> {
+    pub(crate) fn unflushed_bytes(&self) -> Option<(u32, usize)> {
         let mut batches = self
             .tail()
             .batches_in(self.flushed_end()..self.readable_end());

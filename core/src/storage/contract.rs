@@ -39,6 +39,8 @@ pub const CHECKS: &[(&str, Check)] = &[
         "overwriting_keeps_what_surrounds_it",
         overwriting_keeps_what_surrounds_it,
     ),
+    ("many_parts_are_one_write", many_parts_are_one_write),
+    ("reservation_changes_no_file", reservation_changes_no_file),
     ("gap_reads_as_zeros", gap_reads_as_zeros),
     (
         "read_is_short_only_at_the_end",
@@ -260,6 +262,34 @@ fn overwriting_keeps_what_surrounds_it(host: &mut dyn Host) {
     assert_eq!(&bench.read(file, 0, 100)[..], b"012abc6789");
     bench.write(file, 8, b"xyz");
     assert_eq!(&bench.read(file, 0, 100)[..], b"012abc67xyz");
+}
+
+fn many_parts_are_one_write(host: &mut dyn Host) {
+    let mut bench = Harness::new(host);
+    let mut expected = b"odd".to_vec();
+    let file = bench.file(&root().join("log"), &expected);
+    for bypasses_cache in [true, false, true] {
+        let bodies = [vec![1; 70_001], vec![], vec![2; 5], vec![3; 8_192]];
+        let at = expected.len() as u64;
+        expected.extend(bodies.concat());
+        bench.done(FileOp::WriteMany {
+            file,
+            at,
+            parts: bodies.map(|it| WriteData::from_body(it.into())).into(),
+            bypasses_cache,
+        });
+        assert!(bench.read(file, 0, 1 << 20) == expected);
+    }
+}
+
+fn reservation_changes_no_file(host: &mut dyn Host) {
+    let mut bench = Harness::new(host);
+    let file = bench.file(&root().join("log"), b"0123");
+    for body in [&b"reserved"[..], b""] {
+        let data = WriteData::from_body(Bytes::from_static(body));
+        bench.done(FileOp::Reserve { file, at: 4, data });
+        assert_eq!(&bench.read(file, 0, 100)[..], b"0123");
+    }
 }
 
 fn gap_reads_as_zeros(host: &mut dyn Host) {

@@ -388,6 +388,10 @@ impl Host {
         self.disk.full = prefix;
     }
 
+    pub(in crate::broker) const fn break_disk(&mut self, prefix: Option<&'static str>) {
+        self.disk.broken = prefix;
+    }
+
     pub(in crate::broker) const fn disk(&self) -> &Disk {
         &self.disk
     }

@@ -120,6 +120,50 @@ fn disk_that_fills_after_the_acknowledgement_loses_nothing_and_refuses_appends_u
 }
 
 #[test]
+fn segment_that_stays_unwritable_stops_the_broker_after_a_minute_and_the_journal_keeps_its_records()
+{
+    let has_failed = |host: &Host| (host.events.iter()).any(|it| matches!(it, Event::Fatal { .. }));
+    for (seconds, fails) in [(50, false), (65, true)] {
+        let mut host = with_unwritten_record();
+        host.break_disk(Some("orders-0"));
+        (0..seconds).for_each(|_| host.wait(1_000));
+        host.break_disk(None);
+        (0..20).for_each(|_| host.wait(1_000));
+        assert_eq!(has_failed(&host), fails);
+        assert_eq!(contains(&host.content("orders-0"), "<late>"), !fails);
+
+        let mut host = Host::start(host.kill(), 2, &[]);
+        assert!(contains(&fetched(&mut host, 0), "<late>"));
+    }
+}
+
+#[test]
+fn saturated_disk_gets_only_small_appends_through_the_journal_for_a_second() {
+    let properties = [
+        ("seedlog.journal.append.max.bytes", "4000"),
+        ("message.max.bytes", "4000000"),
+    ];
+    let mut host = Host::start(Disk::new(), 1, &properties);
+    host.create("orders");
+    let is_journaled = |host: &mut Host, name: &str, len: usize| {
+        let value = name.to_owned() + &"x".repeat(len);
+        assert_eq!(host.produce("orders", -1, &[&value]).0, 0);
+        !contains(&host.content("orders-0"), name)
+    };
+    for _ in 0..3 {
+        is_journaled(&mut host, "<warm>", 10);
+    }
+
+    assert!(!is_journaled(&mut host, "<large>", 1 << 20));
+    assert!(is_journaled(&mut host, "<medium>", 2_000));
+    assert!(!is_journaled(&mut host, "<saturating>", 2 << 20));
+    assert!(is_journaled(&mut host, "<small>", 10));
+    assert!(!is_journaled(&mut host, "<medium again>", 2_000));
+    host.wait(1_000);
+    assert!(is_journaled(&mut host, "<medium later>", 2_000));
+}
+
+#[test]
 fn tails_stay_within_their_share_of_the_budget() {
     let mut host = Host::start(
         Disk::new(),

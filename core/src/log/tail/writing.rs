@@ -7,7 +7,7 @@ use super::{Batch, Tail};
 use crate::{
     ids::Offset,
     log::{
-        Log, LogContext, durability::Durability, segment::FileKind, segments::Segments,
+        Log, LogContext, LogEvent, durability::Durability, segment::FileKind, segments::Segments,
         side_files::Failure,
     },
     planted::Planted,
@@ -24,6 +24,9 @@ const CACHED_AFTER_READ_MS: u64 = 5_000;
 /// A smaller write costs less through the page cache.
 const UNCACHED_BYTES_MIN: usize = 64 << 10;
 
+/// A segment that the journal holds may fail this many writes, a second apart. It blocks the checkpoints that other logs wait for.
+const FAILED_WRITES_MAX: u32 = 60;
+
 #[derive(Debug, Default)]
 pub(super) struct SegmentWriter {
     in_flight: Option<Write>,
@@ -33,6 +36,8 @@ pub(super) struct SegmentWriter {
     flush_goal: Option<Offset>,
     /// The last write has failed. [`Log::write_tail`] tries again from this time on.
     retry_at: Option<Instant>,
+    /// The writes that have failed, other than for lack of space.
+    failed_writes: u32,
     cached_until: Instant,
 }
 
@@ -222,10 +227,14 @@ impl Log {
             Err(fault) if fault.kind != FaultKind::NoSpace => {
                 let file = w.env.path(write.segment, FileKind::Log);
                 w.tail.writer.retry_at = Some(retry_at);
+                w.tail.writer.failed_writes += 1;
                 // While the journal holds the log, it may have the only copy, so the offline log goes on trying.
                 if w.tail.first_held.is_none() {
                     w.tail.truncate(w.durability.written_end());
                     w.durability.forget_unwritten();
+                } else if w.tail.writer.failed_writes == FAILED_WRITES_MAX {
+                    let path = file.clone();
+                    cx.events.push(LogEvent::SyncFailed { path, fault });
                 }
                 return Err(Failure::Fault(file, fault));
             }

@@ -68,6 +68,8 @@ pub(crate) struct Disk {
     pub(crate) syncs: usize,
     /// Writes to paths with this prefix find no space.
     pub(crate) full: Option<&'static str>,
+    /// Writes to paths with this prefix fail with an I/O error.
+    pub(crate) broken: Option<&'static str>,
     /// Directory names match in any case, and keep the one that they were created with.
     pub(crate) ignores_case: bool,
 }
@@ -125,6 +127,7 @@ impl Disk {
             writes: 0,
             syncs: 0,
             full: None,
+            broken: None,
             ignores_case: false,
         }
     }
@@ -185,6 +188,12 @@ impl Disk {
                     && self.inode(*file)?.path.starts_with(prefix) =>
             {
                 Err(fault(FaultKind::NoSpace))
+            }
+            FileOp::Write { file, .. }
+                if let Some(prefix) = self.broken
+                    && self.inode(*file)?.path.starts_with(prefix) =>
+            {
+                Err(fault(FaultKind::Io))
             }
             FileOp::Reserve { .. } => Ok(OpResult::Done),
             FileOp::WriteMany { .. } => self.perform(&op.clone().joined(), submitted),

@@ -135,10 +135,6 @@ impl<K: Ord + Copy> Journal<K> {
         }
     }
 
-    pub(crate) const fn append_bytes_max(&self) -> usize {
-        self.config.append_bytes_max
-    }
-
     /// Starts to open the file, unless that has happened.
     pub(crate) fn open(&mut self, storage: &mut StorageQueue) {
         if self.state == State::Closed && self.retry_at.is_none() {

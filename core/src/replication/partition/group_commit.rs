@@ -5,7 +5,11 @@ use std::{
     mem::take,
 };
 
-use super::{Partition, PartitionState, tail_budget::TailBudget};
+use super::{
+    Partition, PartitionState,
+    saturation::{CommitSize, Saturation},
+    tail_budget::TailBudget,
+};
 use crate::{
     ids::TopicPartition,
     log::{Log, LogContext, PendingCommit, PendingFlush, TailPolicy},
@@ -36,6 +40,7 @@ pub(crate) struct GroupCommit {
     owner: Owner,
     flusher: Flusher<SlotId, PendingFlush>,
     journal: Option<Journal<SlotId>>,
+    saturation: Saturation,
     /// The logs for the next journal commit, oldest first.
     queue: VecDeque<SlotId>,
     /// Whether each slot is in the queue.
@@ -56,6 +61,7 @@ impl GroupCommit {
             owner,
             flusher: Flusher::new(owner),
             journal: None,
+            saturation: Saturation::WITHOUT_JOURNAL,
             queue: VecDeque::new(),
             is_queued: Vec::new(),
             after_fsync: BTreeSet::new(),
@@ -72,17 +78,21 @@ impl GroupCommit {
 
     /// Does nothing if the journal is enabled already.
     pub(crate) fn enable_journal(&mut self, config: impl FnOnce() -> JournalConfig) {
-        let owner = self.owner;
-        self.journal
-            .get_or_insert_with(|| Journal::new(owner, config()));
+        if self.journal.is_none() {
+            let config = config();
+            self.saturation = Saturation::new(config.append_bytes_max, config.planted);
+            self.journal = Some(Journal::new(self.owner, config));
+        }
     }
 
     pub(crate) fn before_step(&self, partition: &mut Partition, tails: &TailBudget, now: Instant) {
         let is_used = partition.is_durable() && !self.is_closing;
-        let journal = self.journal.as_ref().filter(|_| is_used);
         let tail = partition.log.tail_mut();
         tail.set_policy(TailPolicy {
-            journal_bytes_max: journal.map_or(0, Journal::append_bytes_max),
+            journal_bytes_max: match is_used {
+                true => self.saturation.append_bytes_max(now),
+                false => 0,
+            },
             bypasses_cache: tails.is_fast(now) && !tail.has_file_reader(now),
         });
     }
@@ -173,6 +183,7 @@ impl GroupCommit {
         storage: &mut StorageQueue,
         slots: &mut Slots,
         tails: &mut TailBudget,
+        now: Instant,
     ) {
         while let Some(logs) = self.journal.as_mut().map(Journal::poll_checkpoint)
             && !logs.is_empty()
@@ -181,19 +192,24 @@ impl GroupCommit {
                 self.await_segments(slot, get(slots, slot).as_deref());
             }
         }
-        self.submit_journal(storage, slots, !tails.is_exceeded());
+        let journaled = self.submit_journal(storage, slots, !tails.is_exceeded());
+        self.saturation.on_commit(journaled, now);
 
         // Logs that began together stay together. A request waits for its slowest log, so a log that ran ahead would only make
         // smaller writes and more fsyncs.
         if !self.writing.is_empty() {
             return;
         }
+        let mut in_place = CommitSize::default();
         self.flusher.submit(storage, |slot, storage, set| {
             let partition = get(slots, slot)?;
             let flush = partition.flush_set(storage, set);
             tails.count(slot, partition.log.tail().usage());
             if partition.log.is_writing_for_flush() {
                 self.writing.insert(slot);
+            }
+            if let Some((_, bytes)) = flush.as_ref().and(partition.log.unflushed_bytes()) {
+                in_place.add_log(bytes);
             }
             // The fsync leaves out the batches that arrived during its write.
             if flush.is_some()
@@ -204,16 +220,23 @@ impl GroupCommit {
             }
             flush
         });
+        self.saturation.on_commit(in_place, now);
     }
 
     /// Without `has_memory`, acknowledgements wait for the segment writes, which slows the producers down.
-    fn submit_journal(&mut self, storage: &mut StorageQueue, slots: &mut Slots, has_memory: bool) {
+    fn submit_journal(
+        &mut self,
+        storage: &mut StorageQueue,
+        slots: &mut Slots,
+        has_memory: bool,
+    ) -> CommitSize {
+        let mut size = CommitSize::default();
         let Some(journal) = &mut self.journal else {
-            return;
+            return size;
         };
         journal.retire(storage);
         if journal.is_busy() {
-            return;
+            return size;
         }
         self.committing.reserve(self.queue.len());
         while let Some(slot) = self.queue.pop_front() {
@@ -226,6 +249,7 @@ impl GroupCommit {
                     self.flusher.mark_dirty(slot)
                 }
                 Some(entry) if journal.fits(entry.directory, entry.size()) => {
+                    size.add_log(entry.size());
                     let (first_held, commit) = (journal.add(slot, &entry), entry.pending());
                     log.expect("it has an entry")
                         .on_journal_entry_taken(first_held);
@@ -247,6 +271,7 @@ impl GroupCommit {
             self.is_queued[slot.as_usize()] = false;
         }
         journal.commit(storage);
+        size
     }
 
     /// An error is fatal for the log directory. With `retries`, as in the planted bug B43, a failed fsync is repeated instead.

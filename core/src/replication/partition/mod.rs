@@ -13,6 +13,7 @@ mod leading;
 pub(crate) mod mirroring;
 mod opening;
 mod removal;
+mod saturation;
 mod scrubbing;
 mod staleness;
 pub(super) mod tail_budget;

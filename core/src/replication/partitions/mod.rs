@@ -301,7 +301,7 @@ impl Partitions {
     /// Submits a group commit of everything that must be durable, and the segment writes that free memory.
     pub fn flush(&mut self, storage: &mut StorageQueue, now: Instant) {
         self.group_commit
-            .submit(storage, &mut self.slots, &mut self.tails);
+            .submit(storage, &mut self.slots, &mut self.tails, now);
         self.tails.make_room(storage, &mut self.slots, now);
     }
 
