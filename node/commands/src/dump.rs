@@ -1,6 +1,7 @@
 //! `seedlog dump`: the batches and records of a segment file, one batch in memory at a time.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     io::{self, BufReader, BufWriter, Read, Write},
     path::{Path, PathBuf},
@@ -13,13 +14,15 @@ use seedlog_core::{
         control::ControlRecordType,
     },
     decode_internal_record,
+    logdir::files::META_PROPERTIES,
 };
 use serde_json::{Value, json};
 
 use super::{
     bootstrap::CommandError,
     inputs, json,
-    output::{escaped, print_error},
+    output::{escaped, print_error, print_note},
+    recover::journal::{self, Unwritten},
 };
 
 /// As stored, and again after decompression.
@@ -51,12 +54,14 @@ pub fn run(args: &DumpArgs) -> Result<(), CommandError> {
             }
         }
     }
+    let unwritten = unwritten(&files);
     for path in &files {
+        let unwritten = path.canonicalize().ok().and_then(|it| unwritten.get(&it));
         let mut report = |problem: &dyn std::fmt::Display| {
             problems += 1;
             print_error(format_args!("{}: {problem}", path.display()));
         };
-        match dump(args, path, &mut out, &mut report) {
+        match dump(args, path, unwritten, &mut out, &mut report) {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => report(&error),
             other => other?,
         }
@@ -70,14 +75,36 @@ pub fn run(args: &DumpArgs) -> Result<(), CommandError> {
     }
 }
 
+/// Returns the acknowledged batches that only the journals of these segments' log directories have, by canonical path.
+fn unwritten(files: &[PathBuf]) -> BTreeMap<PathBuf, Unwritten> {
+    let files = BTreeSet::from_iter(files.iter().filter_map(|it| it.canonicalize().ok()));
+    let roots = BTreeSet::from_iter(files.iter().filter_map(|it| it.parent()?.parent()));
+    let mut all = BTreeMap::new();
+    for root in roots {
+        if !root.join(META_PROPERTIES).is_file() {
+            continue;
+        }
+        match journal::unwritten(root, |path| files.contains(path)) {
+            Ok(found) => all.extend(found),
+            // A busy broker overwrites its journal while it is read. That is no fault of the segments.
+            Err(error) => print_note(format_args!(
+                "The batches of the last second may be missing: {error}"
+            )),
+        }
+    }
+    all
+}
+
 /// Fails where the next batch cannot be found. A batch that is merely corrupt goes to `report`.
 fn dump(
     args: &DumpArgs,
     path: &Path,
+    unwritten: Option<&Unwritten>,
     out: &mut impl Write,
     report: &mut impl FnMut(&dyn std::fmt::Display),
 ) -> io::Result<()> {
-    let mut file = BufReader::new(File::open(path)?);
+    let (len, rest) = unwritten.map_or((u64::MAX, &[][..]), |it| (it.position, &it.bytes));
+    let mut file = BufReader::new(File::open(path)?.take(len).chain(rest));
     let topic = topic_of(path).unwrap_or_default();
     let (mut bytes, mut position) = (Vec::new(), 0);
     loop {

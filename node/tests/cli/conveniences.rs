@@ -138,10 +138,35 @@ fn dev_takes_settings_reports_its_ports_and_stops_without_warnings() {
 }
 
 #[test]
+fn dump_prints_the_records_that_a_killed_broker_had_only_in_its_journal() {
+    let broker = Broker::start();
+    let values = ["one", "two", "three", "four", "<five>"];
+    for value in values {
+        broker.ok("produce t", value.as_bytes());
+    }
+    broker.process.kill();
+    let segment = broker.data.path().join(format!("t-0/{:020}.log", 0));
+    let mut bytes = fs::read(&segment).unwrap();
+    // On a slow machine the write has come before the kill. Tear it.
+    if String::from_utf8_lossy(&bytes).contains("<five>") {
+        bytes.truncate(bytes.len() - 5);
+        fs::write(&segment, &bytes).unwrap();
+    }
+
+    let output = offline(&["dump", segment.to_str().unwrap(), "--records", "--json"]);
+    assert!(output.status.success(), "{}", errors(&output));
+    let lines = documents(&String::from_utf8(output.stdout).unwrap());
+    let dumped = Vec::from_iter(lines.iter().filter_map(|line| line["value"].as_str()));
+    assert_eq!(dumped, values);
+    assert_eq!(fs::read(&segment).unwrap(), bytes);
+}
+
+#[test]
 fn dump_prints_a_segment_and_reports_where_it_is_corrupt() {
     let broker = Broker::start();
     broker.ok("produce t --compression-type zstd", b"one\n\x1b[2J\n");
     broker.ok("produce t", b"three\n");
+    assert!(broker.process.stop().success());
     let segment = fs::read(broker.data.path().join(format!("t-0/{:020}.log", 0))).unwrap();
     let dump = |bytes: &[u8], flag: &str| {
         let copy = broker.data.path().join("copy.log");

@@ -1,7 +1,7 @@
-//! Replays the journal of a stopped broker, so that its segments can be judged and changed.
+//! Replays the journal of a stopped broker, so that its segments can be judged and changed, or only reads it.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     fs::File,
     io,
     os::unix::fs::{FileExt as _, MetadataExt as _},
@@ -22,17 +22,73 @@ use crate::output::print_note;
 
 /// Only restores bytes that the broker had written. The caller must hold the directory's lock.
 pub(super) fn replay(root: &Path) -> io::Result<()> {
-    let (mut storage, mut files) = (StorageQueue::default(), BTreeMap::<_, PathBuf>::new());
+    let (counts, mut own) = (probe_link_counts(root), BTreeSet::new());
+    let replayed = run(root, |files, op| {
+        if let FileOp::Write { file, .. } = op
+            && own.insert(file)
+        {
+            unshare(root, &files[&file], counts)?;
+        }
+        perform(root, files, op)
+    })?;
+
+    // Standard output keeps its format.
+    if replayed.bytes > 0 {
+        print_note(format_args!(
+            "Wrote {} bytes from the journal to their segments first, as a start of the broker would.",
+            replayed.bytes
+        ));
+    }
+    if replayed.is_corrupt {
+        print_note("The journal is corrupt; other partitions may lack flushed records too.");
+    }
+    Ok(())
+}
+
+/// The batches that a replay would add to a segment.
+#[derive(Debug)]
+pub(crate) struct Unwritten {
+    /// The length of the segment's file when the journal was read.
+    pub(crate) position: u64,
+    pub(crate) bytes: Vec<u8>,
+}
+
+/// Returns what only the journal has of the segments that `is_wanted` accepts. Changes no file.
+pub(crate) fn unwritten(
+    root: &Path,
+    is_wanted: impl Fn(&Path) -> bool,
+) -> io::Result<BTreeMap<PathBuf, Unwritten>> {
+    let mut found = BTreeMap::new();
+    run(root, |files, op| match op {
+        FileOp::Write { file, at, data } if is_wanted(&files[&file]) => {
+            let unwritten = match found.entry(files[&file].clone()) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
+                    let (position, bytes) = (new.key().metadata()?.len(), Vec::new());
+                    new.insert(Unwritten { position, bytes })
+                }
+            };
+            // Nothing can be read behind the hole that a corrupt record leaves.
+            let known = (unwritten.position + unwritten.bytes.len() as u64).checked_sub(at);
+            let rest = known.and_then(|known| data.body.get(usize::try_from(known).ok()?..));
+            unwritten.bytes.extend(rest.unwrap_or_default());
+            Ok(OpResult::Done)
+        }
+        other => open_or_read(root, files, other),
+    })?;
+    Ok(found)
+}
+
+fn run(
+    root: &Path,
+    mut perform: impl FnMut(&mut BTreeMap<FileId, PathBuf>, FileOp) -> io::Result<OpResult>,
+) -> io::Result<Replayed> {
+    let (mut storage, mut files) = (StorageQueue::default(), BTreeMap::new());
     let dir = FilePath::root(LogDirId(0));
     let mut replay = JournalReplay::start(&mut storage, Owner(1), dir, PlantedSet::NONE);
-    let (counts, mut own) = (probe_link_counts(root), BTreeSet::new());
-    while let Some(op) = storage.pop() {
-        let unshared = match op.op {
-            FileOp::Write { file, .. } if own.insert(file) => unshare(root, &files[&file], counts),
-            _ => Ok(()),
-        };
-        let result = unshared.and_then(|()| perform(root, &mut files, op.op));
-        let result = result.map_err(|error| fault(&error));
+    loop {
+        let op = storage.pop().expect("an unfinished replay has work");
+        let result = perform(&mut files, op.op).map_err(|error| fault(&error));
         let replayed = replay.on_completion(&mut storage, Completion { id: op.id, result });
         let replayed = replayed.map_err(|error| {
             failure(
@@ -40,24 +96,10 @@ pub(super) fn replay(root: &Path) -> io::Result<()> {
                 format_args!("the journal cannot be replayed: {error}"),
             )
         })?;
-        if let Some(Replayed {
-            bytes, is_corrupt, ..
-        }) = replayed
-        {
-            // Standard output keeps its format.
-            if bytes > 0 {
-                print_note(format_args!(
-                    "Wrote {bytes} bytes from the journal to their segments first, as a start of the broker would."
-                ));
-            }
-            if is_corrupt {
-                print_note(
-                    "The journal is corrupt; other partitions may lack flushed records too.",
-                );
-            }
+        if let Some(replayed) = replayed {
+            return Ok(replayed);
         }
     }
-    Ok(())
 }
 
 fn unshare(root: &Path, path: &Path, counts: LinkCounts) -> io::Result<()> {
@@ -70,9 +112,6 @@ fn unshare(root: &Path, path: &Path, counts: LinkCounts) -> io::Result<()> {
 fn perform(root: &Path, files: &mut BTreeMap<FileId, PathBuf>, op: FileOp) -> io::Result<OpResult> {
     let open = |file: &FileId| File::options().write(true).open(&files[file]);
     match op {
-        FileOp::Open { ref path, .. } if !root.join(path.relative()).try_exists()? => {
-            return Err(rustix::io::Errno::NOENT.into());
-        }
         FileOp::Write { file, at, data } => open(&file)?.write_all_at(&data.body, at)?,
         FileOp::Rename { from, to } => {
             let (from, to) = (root.join(from.relative()), root.join(to.relative()));
@@ -93,7 +132,21 @@ fn perform(root: &Path, files: &mut BTreeMap<FileId, PathBuf>, op: FileOp) -> io
                 open(&target.file)?.sync_data()?;
             }
         }
-        other => return scan::perform(root, files, other),
+        other => return open_or_read(root, files, other),
     }
     Ok(OpResult::Done)
+}
+
+/// Every other operation succeeds without an effect.
+fn open_or_read(
+    root: &Path,
+    files: &mut BTreeMap<FileId, PathBuf>,
+    op: FileOp,
+) -> io::Result<OpResult> {
+    match op {
+        FileOp::Open { ref path, .. } if !root.join(path.relative()).try_exists()? => {
+            Err(rustix::io::Errno::NOENT.into())
+        }
+        other => scan::perform(root, files, other),
+    }
 }

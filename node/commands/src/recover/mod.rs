@@ -27,7 +27,7 @@ use super::{
 };
 use crate::start::StartArgs;
 
-mod journal;
+pub(crate) mod journal;
 mod node;
 mod remote;
 mod scan;
