@@ -31,7 +31,7 @@ use crate::sys;
 /// What direct I/O needs of positions, lengths and addresses, on all common devices.
 const BLOCK: u64 = 4096;
 
-/// One huge page. The device takes it as one piece of memory, which is a third faster than 512 pages.
+/// One huge page. The kernel pins it, and the device takes it, as one piece of memory instead of 512.
 const LARGE_BUFFER_BYTES: usize = 2 << 20;
 
 /// A lightly loaded node needs no more.

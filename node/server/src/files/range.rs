@@ -29,10 +29,6 @@ const VERIFIED_AT_ONCE: usize = 128 << 10;
 /// How much is verified before it is sent, and how much a worker reads at once. Fewer, larger sends cost less.
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// A reader that misses the page cache gets this many times as much read ahead. The system's own read-ahead is less than one
-/// fetch, so the disk would rest while the connection sends.
-const READ_AHEAD_FACTOR: usize = 6;
-
 /// How long bytes that were read count as cached. A wrong guess costs this thread one disk read.
 const CACHED_FOR: Duration = Duration::from_millis(100);
 /// After that time, this much is probed and sent at a time.
@@ -73,7 +69,7 @@ pub(crate) enum Unavailable {
 pub(crate) struct Cold {
     pub(super) source: Arc<OpenFile>,
     pub(super) at: u64,
-    pub(super) len: usize,
+    pub(crate) len: usize,
 }
 
 impl Cold {
@@ -91,12 +87,12 @@ impl Cold {
         Ok(())
     }
 
-    /// Returns the bytes that a sequential reader wants next. They may reach past the end of the file.
-    pub(crate) fn following(&self) -> Self {
+    /// Returns the next `len` bytes. They may reach past the end of the file.
+    pub(crate) fn following(&self, len: usize) -> Self {
         Self {
             source: Arc::clone(&self.source),
             at: self.at + self.len as u64,
-            len: READ_AHEAD_FACTOR * self.len,
+            len,
         }
     }
 }
@@ -125,6 +121,15 @@ impl OpenRange {
 
     pub(crate) fn error(&self, error: &io::Error) -> RangeError {
         self.reader.error(Some(fault(error)))
+    }
+
+    /// Returns up to `bytes_max` of the unsent bytes, for reading ahead; `None` if the file cannot be opened.
+    pub(crate) fn start(&self, bytes_max: usize) -> Option<Cold> {
+        Some(Cold {
+            source: self.source.open().ok()?,
+            at: self.reader.unsent().start,
+            len: self.unsent_within(bytes_max),
+        })
     }
 
     /// Returns up to `bytes_max` verified bytes, and how many were read for them. There are none while a large batch is verified.

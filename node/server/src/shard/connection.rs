@@ -178,6 +178,10 @@ impl Shard {
         id: ConnectionId,
         context: &mut Context<'_>,
     ) -> Poll<()> {
+        // Before the turn too, because a lagging consumer ends each of its turns in a wait for the disk.
+        if self.threads.is_enabled() {
+            self.hand_off_if_busy(id);
+        }
         self.current = Some(id);
         let step = self.turn(|shard| shard.step(id, context));
         self.current = None;

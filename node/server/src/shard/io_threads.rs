@@ -18,7 +18,7 @@ use crate::files::CopyThreads;
 const DEFAULT_THREADS_MAX: usize = 8;
 
 /// The uncached ranges that the threads' connections read at once.
-const COLD_READS_MAX: usize = 8;
+pub(super) const COLD_READS_MAX: usize = 8;
 
 /// How many threads serve connections, and which connections are worth a hand-off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

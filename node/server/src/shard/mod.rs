@@ -64,6 +64,7 @@ pub use limits::Limits;
 pub(crate) use log_limiter::LogLimiter;
 use log_limiter::PeerLogs;
 use memory::RequestMemory;
+use outbound::Flushed;
 pub use resources::ShardResources;
 pub use tasks::{Exit, Stop};
 use tokio::runtime::Builder;
@@ -426,7 +427,8 @@ impl Shard {
                         self.on_unreadable(id, error);
                         self.process_effects();
                     }
-                    _ => self.mark_dirty(id),
+                    // As after a full share: the connection's own turn goes on, and may move it to an I/O thread first.
+                    _ => self.on_flushed(id, Flushed::Share),
                 }
             }
         }

@@ -28,7 +28,7 @@ use super::{
     Buffers,
     inbound::Next,
     memory::InTransit,
-    outbound::{Flushed, Outbound},
+    outbound::{Flushed, Outbound, ReadAhead},
     socket::{DetachedSocket, SHARE_BYTES, Socket, Trust},
     tasks::wake_after_io,
 };
@@ -162,6 +162,7 @@ struct Serving<'a> {
     has_decompressed_last: bool,
     /// The range that a blocking thread brings into the page cache, and whether that has succeeded.
     warming: Option<(Cold, JoinHandle<bool>)>,
+    read_ahead: ReadAhead,
 }
 
 pub(super) async fn run(socket: DetachedSocket, mut task: Task) {
@@ -179,6 +180,7 @@ pub(super) async fn run(socket: DetachedSocket, mut task: Task) {
         work: 0,
         has_decompressed_last: false,
         warming: None,
+        read_ahead: ReadAhead::default(),
     };
     let reason = serving.serve().await;
     let cold = serving.warming.map(|(cold, _)| cold);
@@ -299,10 +301,10 @@ impl Serving<'_> {
             Flushed::Blocked if !self.socket.poll_writable(context) => {}
             Flushed::Blocked | Flushed::Share => wake_after_io(context),
             Flushed::Cold(cold) => {
-                let (range, following) = (cold.clone(), cold.following());
-                self.warming = Some((cold, spawn_blocking(move || range.warm().is_ok())));
-                // Nothing waits for this one, and a reader that needs those bytes meets their errors itself.
-                drop(spawn_blocking(move || following.warm()));
+                let range = cold.clone();
+                let read = spawn_blocking(move || range.warm().is_ok());
+                self.read_ahead.on_miss(&self.socket.outbound, &cold);
+                self.warming = Some((cold, read));
                 // The next poll waits for it.
                 context.waker().wake_by_ref();
             }

@@ -1,4 +1,4 @@
-//! Keeps a connection's records from the object store out of memory while they wait for its socket.
+//! Keeps records from the object store or from a log's tail out of memory while they wait for a connection's socket.
 
 use std::{
     collections::VecDeque,

@@ -1,6 +1,7 @@
 //! Queues a connection's outgoing frames, including file ranges, and writes them in order.
 
 mod downloads;
+mod read_ahead;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use seedlog_core::storage::{Frame, Part, RangeError};
 use tokio::{io::Interest, net::TcpStream};
 
 use self::downloads::Downloads;
+pub(super) use self::read_ahead::ReadAhead;
 use crate::{
     files::{Cold, Files, OpenRange, SpillArea, Unavailable},
     sys,
@@ -135,7 +137,7 @@ impl Outbound {
                 if let Some(downloads) = &mut self.downloads
                     && let Err(error) = downloads.on_waiting(&mut self.pieces)
                 {
-                    tracing::warn!(%error, "closed connection: its records from the object store fit neither on the disk nor in memory (seedlog.memory.budget.bytes)");
+                    tracing::warn!(%error, "closed connection: its waiting records fit neither on the disk nor in memory (seedlog.memory.budget.bytes)");
                     return Flushed::Gone(error);
                 }
             }

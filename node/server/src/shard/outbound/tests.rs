@@ -1,5 +1,8 @@
 use std::{io::Read, net::TcpListener, thread};
 
+use seedlog_core::storage::{
+    FileOp, FilePath, FileRange, Generation, LogDirId, Owner, StorageQueue,
+};
 use tokio::{runtime::Builder, sync::mpsc::unbounded_channel};
 
 use super::*;
@@ -63,4 +66,38 @@ fn downloads_wait_in_a_file() {
 fn downloads_without_a_file_wait_in_memory_up_to_its_limit() {
     assert!(send_downloads(1, 1).unwrap() > 12 << 20);
     assert!(matches!(send_downloads(1, 0), Err(Flushed::Gone(_))));
+}
+
+#[test]
+fn read_ahead_takes_the_rest_of_the_response_and_then_guesses_within_one_limit() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut files = Files::open(&[dir.path().to_owned()], 100, unbounded_channel().0).unwrap();
+    let area = Arc::new(files.spill_area(0));
+    let mut queue = StorageQueue::default();
+    let (file, path) = (queue.new_file(), FilePath::root(LogDirId(0)).join("log"));
+    std::fs::write(dir.path().join("log"), "").unwrap();
+    let create = false;
+    queue.submit(Owner(1), FileOp::Open { file, path, create });
+    files.submit(queue.pop().unwrap(), &mut Vec::new());
+    let mut wanted_kib = |kib: u32, count: usize| {
+        let range = Part::File(FileRange {
+            file,
+            generation: Generation(0),
+            at: 0,
+            len: kib << 10,
+            batches: None,
+        });
+        let (mut outbound, frame) = (Outbound::default(), Frame::Parts(vec![range; count]));
+        outbound.push(frame, &mut files, &area).unwrap();
+        let Piece::Range(first) = &outbound.pieces[0] else {
+            unreachable!()
+        };
+        let wanted = read_ahead::wanted_after(&outbound, &first.start(1 << 20).unwrap());
+        Vec::from_iter(wanted.iter().map(|it| it.len >> 10))
+    };
+
+    assert_eq!(wanted_kib(10, 1), [60]);
+    assert_eq!(wanted_kib(1024, 3), [1024, 1024, 4096]);
+    assert_eq!(wanted_kib(1024, 50), [1024; 6]);
+    assert_eq!(wanted_kib(10, 1000).len(), 17);
 }
