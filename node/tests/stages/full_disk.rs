@@ -12,6 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rustix::fs::{FallocateFlags, fallocate};
 use seedlog_test_support::{
     broker::{Process, Site},
     data::now_ms,
@@ -76,6 +77,11 @@ fn name_the_follower(root: &Path) {
         let produced = client.produce(TOPIC, -1, &[(partition, batch.bytes)]);
         assert_eq!(produced.expect("a response")[0].error, 0);
     };
+    // The filler takes the reserve too. Whether the node survived would depend on the room in its metadata log's last page.
+    let metadata = small.join(format!("__cluster_metadata-0/{:020}.log", 0));
+    let metadata = fs::File::options().write(true).open(metadata);
+    let metadata = metadata.expect("the node has a metadata log");
+    fallocate(metadata, FallocateFlags::KEEP_SIZE, 0, 1 << 20).expect("the disk has room");
     let filler = root.join("filler");
     fs::write(&filler, vec![0; 64 << 20]).expect_err("the disk is smaller");
 

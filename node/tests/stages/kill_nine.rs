@@ -2,7 +2,7 @@
 //!
 //! Run it with `cargo test --test kill_nine`; after `--` a number of rounds (default 50) and a seed. The topics use the default
 //! flush policy, `durable`. After some kills the test adds a torn write or removes the indexes. A kill preserves the page cache,
-//! so power loss is left to the simulator.
+//! so power loss is left to the simulator and to `forced_shutdown`. With `SEEDLOG_OLD_BIN`, that binary runs the first half of the rounds.
 
 use std::{
     collections::{BTreeMap, HashSet, VecDeque},
@@ -18,6 +18,7 @@ use std::{
 use seedlog_test_support::{
     broker::Site,
     data::{Rng, now_ms},
+    paths,
     raw::{self, Batch, Connection},
 };
 
@@ -38,7 +39,7 @@ static ACKED_BATCHES: AtomicU64 = AtomicU64::new(0);
 fn main() {
     let (rounds, seed) = arguments();
     println!("{rounds} rounds with seed {seed}");
-    let site = Site::new(
+    let mut site = Site::new(
         &Path::new(env!("CARGO_TARGET_TMPDIR")).join("kill-nine"),
         None,
         "",
@@ -47,6 +48,7 @@ fn main() {
     let mut acknowledged = Acknowledged::new();
     let mut fastest = Duration::MAX;
     for round in 0..rounds {
+        site.install(&binary_of(round, rounds));
         let started = Instant::now();
         let process = site.start();
         let start = started.elapsed();
@@ -102,6 +104,11 @@ fn main() {
         fastest.as_millis()
     );
     println!("{rounds} passed, 0 failed");
+}
+
+fn binary_of(round: u64, rounds: u64) -> PathBuf {
+    let old = std::env::var_os("SEEDLOG_OLD_BIN").filter(|_| round < rounds / 2);
+    old.map_or_else(paths::binary, PathBuf::from)
 }
 
 /// Waits for an acknowledgement, so that every round has one even on a slow machine.

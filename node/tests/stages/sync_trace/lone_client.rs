@@ -71,9 +71,11 @@ fn produce_traced(policy: FlushPolicy, records: usize) -> Vec<Call> {
     let mut trace = strace::read(&fs::read_to_string(&output).expect("strace wrote its output"));
     trace.sort_by_key(|call| call.end);
     let calls: Vec<Call> = trace.iter().filter_map(classify).collect();
-    let mut writes = (0..calls.len()).filter(|&index| calls[index] == Call::Write);
-    let first = writes.nth(WARM_UP).expect("the log was written to");
-    calls[first..].to_vec()
+    let first_write = calls.iter().position(|call| *call == Call::Write);
+    let mut responses = (first_write.expect("the log was written to")..calls.len())
+        .filter(|&index| calls[index] == Call::Response);
+    let warm = responses.nth(WARM_UP - 1).expect("the client was answered");
+    calls[warm + 1..].to_vec()
 }
 
 /// The first record of a leader epoch also writes the epoch checkpoint.
@@ -82,28 +84,21 @@ const WARM_UP: usize = 2;
 pub(crate) fn every_durable_response_follows_an_fsync() {
     let calls = produce_traced(FlushPolicy::Durable, 20);
     assert!(calls.contains(&Call::DirectJournalWrite), "{calls:?}");
-    let mut responses = 0;
-    let mut written = false;
-    let mut flushed = true;
-    let mut journaled = false;
-    for call in calls {
-        match call {
-            Call::Write => (written, flushed, journaled) = (true, false, false),
-            Call::JournalWrite | Call::DirectJournalWrite => journaled = true,
-            Call::JournalFlush => flushed |= journaled,
-            Call::Flush => flushed = true,
-            Call::Response if written => {
-                assert!(
-                    flushed,
-                    "response {responses} left before its bytes were flushed"
-                );
-                responses += 1;
-                written = false;
-            }
-            Call::Response | Call::HandOff => {}
-        }
+    let requests = calls.split_inclusive(|call| *call == Call::Response);
+    let answered = Vec::from_iter(requests.filter(|calls| calls.ends_with(&[Call::Response])));
+    for (number, calls) in answered.iter().enumerate() {
+        let follows = |write: Call, flush: Call| {
+            let last_write = calls.iter().rposition(|call| *call == write);
+            last_write.is_some_and(|at| calls[at..].contains(&flush))
+        };
+        assert!(
+            follows(Call::DirectJournalWrite, Call::JournalFlush)
+                || follows(Call::JournalWrite, Call::JournalFlush)
+                || follows(Call::Write, Call::Flush),
+            "response {number} left before its bytes were flushed: {calls:?}"
+        );
     }
-    assert_eq!(responses, 20);
+    assert_eq!(answered.len(), 20);
 }
 
 pub(crate) fn replicated_response_needs_no_fsync_and_no_other_thread() {

@@ -217,6 +217,15 @@ fn journaled(calls: &[Call], journal: &Path) -> HashMap<(String, i64), usize> {
     batches
 }
 
+/// Returns the trace line at which the clean shutdown began to retire the journal's last records.
+fn last_header_write(calls: &[Call], journal: &Path) -> usize {
+    let mut writes = calls.iter().filter(|call| call.name.contains("write"));
+    let header = writes.rfind(|call| {
+        call.file().as_deref() == Some(journal) && call.bytes().starts_with(b"SLJRNL")
+    });
+    header.expect("the journal has a header").start
+}
+
 fn is_log(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "log")
 }
@@ -243,6 +252,7 @@ fn check_durable(site: &Site, calls: &[Call], acks: &[Ack]) {
     let mut directories = 0;
     let journal = site.log_dir().join("journal");
     let (journaled, mut by_journal) = (journaled(calls, &journal), 0);
+    let emptied = last_header_write(calls, &journal);
     for partition in 0..PARTITIONS {
         let dir = site.partition("durable", partition);
         let appends = appends(calls, &dir);
@@ -251,14 +261,14 @@ fn check_durable(site: &Site, calls: &[Call], acks: &[Ack]) {
             let (file, written) = appends
                 .get(&ack.base_offset)
                 .unwrap_or_else(|| panic!("{what} was never written"));
-            assert!(
-                *written < ack.line_number,
-                "{what} was acknowledged before it was written"
-            );
             let copied = journaled.get(&(format!("durable-{partition}"), ack.base_offset));
             let is_journaled =
                 copied.is_some_and(|copied| synced(&syncs, &journal, *copied, ack.line_number));
             by_journal += usize::from(is_journaled);
+            assert!(
+                copied.is_none() || synced(&syncs, file, *written, emptied),
+                "{what} left the journal before its segment was synced"
+            );
             assert!(
                 is_journaled || synced(&syncs, file, *written, ack.line_number),
                 "{what} was acknowledged at line {} of the trace, and {} not synced since it was written at line {written}",

@@ -354,6 +354,8 @@ pub fn free_ports<const N: usize>() -> [SocketAddr; N] {
         // TIME_WAIT keeps the kernel from giving the port to a parallel test, but a server can still bind it.
         let _client = TcpStream::connect(address).expect("it listens");
         drop(listener.accept());
+        // A child that a parallel test has just forked would keep its copy of the socket listening. Only Linux accepts this call.
+        let _ = rustix::net::shutdown(&listener, rustix::net::Shutdown::Read);
         address
     })
 }
