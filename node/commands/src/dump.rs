@@ -1,4 +1,4 @@
-//! `seedlog dump`: the batches and records of a segment file, one batch in memory at a time.
+//! `seedlog dump`: the batches and records of a segment file. It holds one of its batches at a time, and those that only the journal has.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -103,8 +103,12 @@ fn dump(
     out: &mut impl Write,
     report: &mut impl FnMut(&dyn std::fmt::Display),
 ) -> io::Result<()> {
+    let file = File::open(path)?;
+    // A running broker may have written or truncated the segment since its journal was read.
+    let file_len = file.metadata()?.len();
+    let unwritten = unwritten.filter(|it| it.position == file_len);
     let (len, rest) = unwritten.map_or((u64::MAX, &[][..]), |it| (it.position, &it.bytes));
-    let mut file = BufReader::new(File::open(path)?.take(len).chain(rest));
+    let mut file = BufReader::new(file.take(len).chain(rest));
     let topic = topic_of(path).unwrap_or_default();
     let (mut bytes, mut position) = (Vec::new(), 0);
     loop {

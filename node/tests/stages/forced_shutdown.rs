@@ -1,4 +1,7 @@
-//! Shuts a file system down under load, without a flush, as a power loss would. No acknowledged batch may be lost or changed.
+//! Shuts a file system down under load, without a flush. No acknowledged batch may be lost or changed.
+//!
+//! That drops the page cache and the file system's uncommitted metadata. What has reached the device stays, so a missing flush of
+//! the device's own cache is left to `sync_trace` and the simulator.
 //!
 //! Run it with `cargo test --test forced_shutdown`. It needs root for the loop devices, and `xfs_io`, whose `shutdown` works on ext4 too.
 
@@ -35,7 +38,7 @@ struct Load {
     bytes_min: u64,
 }
 
-/// The first stays in the journal. The others are fast enough for direct writes, behind the journal and in place.
+/// The first stays in the journal. The others go through it and in place, with direct writes if the machine reaches 200 MB/s.
 const LOADS: [Load; 3] = [
     Load {
         partitions: 3,

@@ -199,11 +199,9 @@ impl Disk {
             FileOp::WriteMany { .. } => self.perform(&op.clone().joined(), submitted),
             FileOp::Write { file, at, data } => {
                 self.writes += 1;
-                let mut bytes = data.head.as_slice().to_vec();
-                bytes.extend_from_slice(&data.body);
+                let bytes = [data.head.as_slice(), &data.body].concat();
                 let at = usize::try_from(*at).unwrap();
-                let inode = self.inode(*file)?;
-                let change = Change::Write { at, bytes };
+                let (inode, change) = (self.inode(*file)?, Change::Write { at, bytes });
                 apply(&mut inode.cache, &change);
                 inode.unsynced.push((tick, change));
                 Ok(OpResult::Done)

@@ -208,7 +208,7 @@ impl GroupCommit {
             if partition.log.is_writing_for_flush() {
                 self.writing.insert(slot);
             }
-            if let Some((_, bytes)) = flush.as_ref().and(partition.log.unflushed_bytes()) {
+            if let Some((_, bytes)) = flush.as_ref().and_then(|_| partition.log.unflushed_bytes()) {
                 in_place.add_log(bytes);
             }
             // The fsync leaves out the batches that arrived during its write.

@@ -59,7 +59,7 @@ pub(crate) fn unwritten(
     is_wanted: impl Fn(&Path) -> bool,
 ) -> io::Result<BTreeMap<PathBuf, Unwritten>> {
     let mut found = BTreeMap::new();
-    run(root, |files, op| match op {
+    let replayed = run(root, |files, op| match op {
         FileOp::Write { file, at, data } if is_wanted(&files[&file]) => {
             let unwritten = match found.entry(files[&file].clone()) {
                 Entry::Occupied(known) => known.into_mut(),
@@ -76,6 +76,12 @@ pub(crate) fn unwritten(
         }
         other => open_or_read(root, files, other),
     })?;
+
+    if replayed.is_corrupt {
+        print_note(
+            "The journal is corrupt, or a broker is writing it. The newest batches may be missing.",
+        );
+    }
     Ok(found)
 }
 

@@ -123,12 +123,14 @@ impl OpenRange {
         self.reader.error(Some(fault(error)))
     }
 
-    /// Returns up to `bytes_max` of the unsent bytes, for reading ahead; `None` if the file cannot be opened.
-    pub(crate) fn start(&self, bytes_max: usize) -> Option<Cold> {
+    /// Returns up to `bytes_max` of the unsent bytes that no worker has been asked for; `None` if the file cannot be opened.
+    pub(crate) fn unread(&self, bytes_max: usize) -> Option<Cold> {
+        let Range { start, end } = self.reader.unsent();
+        let at = self.warm.end.clamp(start, end);
         Some(Cold {
             source: self.source.open().ok()?,
-            at: self.reader.unsent().start,
-            len: self.unsent_within(bytes_max),
+            at,
+            len: usize::try_from(end - at).map_or(bytes_max, |len| len.min(bytes_max)),
         })
     }
 

@@ -29,19 +29,20 @@ enum Call {
     HandOff,
 }
 
-fn classify(call: &strace::Call) -> Option<Call> {
+/// Only the writes of the record with this number count.
+fn classify(call: &strace::Call, number: usize) -> Option<Call> {
     let is_log = call
         .file()
         .is_some_and(|file| file.ends_with("traced-0/00000000000000000000.log"));
     let is_journal = call.file().is_some_and(|file| file.ends_with("journal"));
-    let has_record = || call.bytes().windows(5).any(|bytes| bytes == b"value");
+    let has_record = || String::from_utf8_lossy(&call.bytes()).contains(&value(number));
     match call.name.as_str() {
         "pwrite64" if is_journal && has_record() && call.result() > 0 => {
             Some(Call::DirectJournalWrite)
         }
         "pwritev" | "pwritev2" if is_journal && has_record() => Some(Call::JournalWrite),
         "fdatasync" | "fsync" if is_journal => Some(Call::JournalFlush),
-        "pwritev" | "pwrite64" | "pwritev2" if is_log => Some(Call::Write),
+        "pwritev" | "pwrite64" | "pwritev2" if is_log && has_record() => Some(Call::Write),
         "fdatasync" | "fsync" if is_log => Some(Call::Flush),
         "sendmsg" | "sendto" | "write" | "writev" if call.socket().is_some() => {
             Some(Call::Response)
@@ -62,20 +63,28 @@ fn produce_traced(policy: FlushPolicy, records: usize) -> Vec<Call> {
     let broker = strace::start(&site, FILTER, &output);
     let mut client = Connection::to(broker.address());
     client.await_topic("traced");
-    for _ in 0..WARM_UP + records {
-        client.append("traced", b"value").expect("a response");
+    for number in 0..WARM_UP + records {
+        (client.append("traced", value(number).as_bytes())).expect("a response");
         // Separates the work that follows a response from the next request.
         thread::sleep(Duration::from_millis(20));
     }
     assert!(broker.stop().success());
     let mut trace = strace::read(&fs::read_to_string(&output).expect("strace wrote its output"));
     trace.sort_by_key(|call| call.end);
-    let calls: Vec<Call> = trace.iter().filter_map(classify).collect();
-    let first_write = calls.iter().position(|call| *call == Call::Write);
-    let mut responses = (first_write.expect("the log was written to")..calls.len())
-        .filter(|&index| calls[index] == Call::Response);
-    let warm = responses.nth(WARM_UP - 1).expect("the client was answered");
-    calls[warm + 1..].to_vec()
+
+    // From the first record's write on, each response answers one Produce request.
+    let first = (trace.iter()).position(|call| classify(call, 0) == Some(Call::Write));
+    let (mut calls, mut answered) = (Vec::new(), 0);
+    for call in &trace[first.expect("the log was written to")..] {
+        let call = classify(call, answered);
+        calls.extend(call.filter(|_| answered >= WARM_UP));
+        answered += usize::from(call == Some(Call::Response));
+    }
+    calls
+}
+
+fn value(number: usize) -> String {
+    format!("<value {number}>")
 }
 
 /// The first record of a leader epoch also writes the epoch checkpoint.

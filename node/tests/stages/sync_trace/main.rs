@@ -189,8 +189,8 @@ fn appends(calls: &[Call], dir: &Path) -> BTreeMap<i64, (PathBuf, usize)> {
     out
 }
 
-/// Maps each batch in the journal, by directory and base offset, to the end of its write.
-fn journaled(calls: &[Call], journal: &Path) -> HashMap<(String, i64), usize> {
+/// Maps each batch in the journal, by directory and base offset, to the end of its write and its record's sequence number.
+fn journaled(calls: &[Call], journal: &Path) -> HashMap<(String, i64), (usize, u64)> {
     let mut batches = HashMap::new();
     let writes = calls
         .iter()
@@ -202,6 +202,7 @@ fn journaled(calls: &[Call], journal: &Path) -> HashMap<(String, i64), usize> {
         }
         let mut record = &bytes[4..];
         let size = record.get_u32() as usize;
+        let copy = (call.end, (&bytes[16..]).get_u64());
         let mut entries = &bytes[24..size];
         while !entries.is_empty() {
             entries.advance(16);
@@ -210,20 +211,22 @@ fn journaled(calls: &[Call], journal: &Path) -> HashMap<(String, i64), usize> {
             entries.advance(12);
             let len = entries.get_u32() as usize;
             for batch in Batch::split(&entries.copy_to_bytes(len)) {
-                batches.insert((directory.clone(), batch.base_offset()), call.end);
+                batches.insert((directory.clone(), batch.base_offset()), copy);
             }
         }
     }
     batches
 }
 
-/// Returns the trace line at which the clean shutdown began to retire the journal's last records.
-fn last_header_write(calls: &[Call], journal: &Path) -> usize {
-    let mut writes = calls.iter().filter(|call| call.name.contains("write"));
-    let header = writes.rfind(|call| {
-        call.file().as_deref() == Some(journal) && call.bytes().starts_with(b"SLJRNL")
-    });
-    header.expect("the journal has a header").start
+/// Returns the start of each write of the journal's header, and the sequence number of the first record that it leaves live.
+fn headers(calls: &[Call], journal: &Path) -> Vec<(usize, u64)> {
+    let writes = calls.iter().filter(|call| call.name.contains("write"));
+    writes
+        .filter(|call| call.file().as_deref() == Some(journal))
+        .map(|call| (call.start, call.bytes()))
+        .filter(|(_, bytes)| bytes.starts_with(b"SLJRNL"))
+        .map(|(start, bytes)| (start, (&bytes[16..]).get_u64()))
+        .collect()
 }
 
 fn is_log(file: &Path) -> bool {
@@ -252,7 +255,7 @@ fn check_durable(site: &Site, calls: &[Call], acks: &[Ack]) {
     let mut directories = 0;
     let journal = site.log_dir().join("journal");
     let (journaled, mut by_journal) = (journaled(calls, &journal), 0);
-    let emptied = last_header_write(calls, &journal);
+    let headers = headers(calls, &journal);
     for partition in 0..PARTITIONS {
         let dir = site.partition("durable", partition);
         let appends = appends(calls, &dir);
@@ -262,13 +265,16 @@ fn check_durable(site: &Site, calls: &[Call], acks: &[Ack]) {
                 .get(&ack.base_offset)
                 .unwrap_or_else(|| panic!("{what} was never written"));
             let copied = journaled.get(&(format!("durable-{partition}"), ack.base_offset));
-            let is_journaled =
-                copied.is_some_and(|copied| synced(&syncs, &journal, *copied, ack.line_number));
+            let is_journaled = copied
+                .is_some_and(|(copied, _)| synced(&syncs, &journal, *copied, ack.line_number));
             by_journal += usize::from(is_journaled);
-            assert!(
-                copied.is_none() || synced(&syncs, file, *written, emptied),
-                "{what} left the journal before its segment was synced"
-            );
+            if let Some((_, sequence)) = copied {
+                let retired = headers.iter().find(|(_, first)| first > sequence);
+                assert!(
+                    retired.is_some_and(|(at, _)| synced(&syncs, file, *written, *at)),
+                    "{what} left the journal before its segment was synced"
+                );
+            }
             assert!(
                 is_journaled || synced(&syncs, file, *written, ack.line_number),
                 "{what} was acknowledged at line {} of the trace, and {} not synced since it was written at line {written}",

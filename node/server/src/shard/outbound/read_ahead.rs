@@ -47,7 +47,7 @@ impl ReadAhead {
     }
 }
 
-/// Returns the later ranges of the responses, and then the bytes that the next fetch is likely to ask for.
+/// Returns the rest of the responses, and then the bytes that the next fetch is likely to ask for.
 pub(super) fn wanted_after(outbound: &Outbound, missed: &Cold) -> Vec<Cold> {
     let ranges = outbound.pieces.iter().filter_map(|piece| match piece {
         Piece::Range(range) => Some(range),
@@ -55,16 +55,17 @@ pub(super) fn wanted_after(outbound: &Outbound, missed: &Cold) -> Vec<Cold> {
     });
 
     let (mut wanted, mut left) = (Vec::new(), BYTES_MAX);
-    // The first one has missed.
-    for range in ranges.skip(1).take(RANGES_MAX) {
-        let Some(start) = range.start(left).filter(|it| it.len > 0) else {
-            return wanted;
+    for range in ranges.take(RANGES_MAX) {
+        let Some(unread) = range.unread(left) else {
+            break;
         };
-        left -= start.len;
-        wanted.push(start);
+        left -= unread.len;
+        wanted.push(unread);
     }
-    if left > 0 {
-        wanted.push(missed.following(left.min(GUESS_FACTOR * missed.len)));
-    }
+
+    // Of several partitions, the one that has missed is the first that the next fetch needs.
+    let guessed = left.min(GUESS_FACTOR * missed.len);
+    wanted.extend(wanted.first().map(|rest| rest.following(guessed)));
+    wanted.retain(|range| range.len > 0);
     wanted
 }

@@ -92,12 +92,13 @@ fn read_ahead_takes_the_rest_of_the_response_and_then_guesses_within_one_limit()
         let Piece::Range(first) = &outbound.pieces[0] else {
             unreachable!()
         };
-        let wanted = read_ahead::wanted_after(&outbound, &first.start(1 << 20).unwrap());
+        let wanted = read_ahead::wanted_after(&outbound, &first.unread(1 << 20).unwrap());
         Vec::from_iter(wanted.iter().map(|it| it.len >> 10))
     };
 
-    assert_eq!(wanted_kib(10, 1), [60]);
-    assert_eq!(wanted_kib(1024, 3), [1024, 1024, 4096]);
+    assert_eq!(wanted_kib(10, 1), [10, 60]);
+    assert_eq!(wanted_kib(1024, 3), [1024, 1024, 1024, 3072]);
+    assert_eq!(wanted_kib(8192, 2), [6144]);
     assert_eq!(wanted_kib(1024, 50), [1024; 6]);
     assert_eq!(wanted_kib(10, 1000).len(), 17);
 }
