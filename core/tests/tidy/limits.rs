@@ -12,10 +12,7 @@ pub(crate) const SLACK: usize = 100;
 
 /// Files that may be longer than [`LINES_LONG`], each with its ceiling. Ceilings go down and entries disappear; a new entry needs a reason
 /// that a reviewer believes.
-pub(crate) const LONG_FILES: &[(&str, usize)] = &[
-    ("core/src/storage/contract.rs", 550),
-    ("sim/src/cluster/node_side.rs", 600),
-];
+pub(crate) const LONG_FILES: &[(&str, usize)] = &[("sim/src/cluster/node_side.rs", 600)];
 
 /// Words that no file or private type is named with, and the standard term.
 pub(crate) const BANNED_NAMES: &[(&str, &str)] = &[

@@ -2,10 +2,21 @@
 //!
 //! Each check gets an empty log directory with id 0, and panics on a violation.
 
+mod delayed_writes;
+mod directories;
+
 use std::fmt::Debug;
 
 use bytes::Bytes;
 
+use self::{
+    delayed_writes::{many_parts_are_one_write, reservation_changes_no_file},
+    directories::{
+        folder_is_created_once_under_an_existing_parent, listing_tells_files_from_directories,
+        missing_directory_is_not_listed, removed_folder_takes_its_contents_along,
+        renamed_folder_keeps_its_files_bound,
+    },
+};
 use super::{
     Completion, DirEntry, EntryKind, FaultKind, FileId, FileOp, FilePath, Generation, Head,
     LogDirId, OpResult, Owner, StorageFault, StorageOp, StorageQueue, SyncTarget, WriteData,
@@ -264,34 +275,6 @@ fn overwriting_keeps_what_surrounds_it(host: &mut dyn Host) {
     assert_eq!(&bench.read(file, 0, 100)[..], b"012abc67xyz");
 }
 
-fn many_parts_are_one_write(host: &mut dyn Host) {
-    let mut bench = Harness::new(host);
-    let mut expected = b"odd".to_vec();
-    let file = bench.file(&root().join("log"), &expected);
-    for bypasses_cache in [true, false, true] {
-        let bodies = [vec![1; 70_001], vec![], vec![2; 5], vec![3; 8_192]];
-        let at = expected.len() as u64;
-        expected.extend(bodies.concat());
-        bench.done(FileOp::WriteMany {
-            file,
-            at,
-            parts: bodies.map(|it| WriteData::from_body(it.into())).into(),
-            bypasses_cache,
-        });
-        assert!(bench.read(file, 0, 1 << 20) == expected);
-    }
-}
-
-fn reservation_changes_no_file(host: &mut dyn Host) {
-    let mut bench = Harness::new(host);
-    let file = bench.file(&root().join("log"), b"0123");
-    for body in [&b"reserved"[..], b""] {
-        let data = WriteData::from_body(Bytes::from_static(body));
-        bench.done(FileOp::Reserve { file, at: 4, data });
-        assert_eq!(&bench.read(file, 0, 100)[..], b"0123");
-    }
-}
-
 fn gap_reads_as_zeros(host: &mut dyn Host) {
     let mut bench = Harness::new(host);
     let file = bench.file(&root().join("log"), b"start");
@@ -344,41 +327,6 @@ fn truncation_cuts_and_extends(host: &mut dyn Host) {
     assert_eq!(listed, [entry("log", EntryKind::File { len: 0 })]);
 }
 
-fn folder_is_created_once_under_an_existing_parent(host: &mut dyn Host) {
-    let mut bench = Harness::new(host);
-    let dir = root().join("orders-0");
-    bench.done(FileOp::CreateDir { dir: dir.clone() });
-    bench.file(&dir.join("log"), b"kept");
-    bench.done(FileOp::CreateDir { dir: dir.clone() });
-    assert_eq!(
-        bench.list(&dir).len(),
-        1,
-        "creating it again changes nothing"
-    );
-    let orphan = root().join("nowhere").join("orders-0");
-    bench.fails(FileOp::CreateDir { dir: orphan }, FaultKind::NotFound);
-}
-
-fn missing_directory_is_not_listed(host: &mut dyn Host) {
-    let mut bench = Harness::new(host);
-    let dir = root().join("nowhere");
-    bench.fails(FileOp::List { dir }, FaultKind::NotFound);
-}
-
-fn listing_tells_files_from_directories(host: &mut dyn Host) {
-    let mut bench = Harness::new(host);
-    let dir = root().join("orders-0");
-    bench.done(FileOp::CreateDir { dir: dir.clone() });
-    bench.file(&dir.join("inner"), b"not listed above");
-    bench.file(&root().join("meta.properties"), b"seven b");
-    let listed = bench.list(&root());
-    let wanted = [
-        entry("meta.properties", EntryKind::File { len: 7 }),
-        entry("orders-0", EntryKind::Dir),
-    ];
-    assert_eq!(listed, wanted);
-}
-
 fn renamed_file_stays_bound(host: &mut dyn Host) {
     let mut bench = Harness::new(host);
     let (from, to) = (root().join("log.swap"), root().join("log"));
@@ -392,29 +340,6 @@ fn renamed_file_stays_bound(host: &mut dyn Host) {
     assert_eq!(bench.open(&from, false), Err(FaultKind::NotFound));
     let again = bench.open(&to, false);
     assert_eq!(again.map(|(_, len)| len), Ok(16));
-}
-
-fn renamed_folder_keeps_its_files_bound(host: &mut dyn Host) {
-    let mut bench = Harness::new(host);
-    let (from, to) = (root().join("orders-0"), root().join("orders-0.deleted"));
-    // A sibling with the same name prefix must not be renamed.
-    let neighbour = root().join("orders-01");
-    bench.done(FileOp::CreateDir { dir: from.clone() });
-    bench.done(FileOp::CreateDir {
-        dir: neighbour.clone(),
-    });
-    let file = bench.file(&from.join("log"), b"bound");
-    let other = bench.file(&neighbour.join("log"), b"other");
-    bench.done(FileOp::Rename {
-        from,
-        to: to.clone(),
-    });
-    bench.write(file, 5, b" still");
-    bench.write(other, 5, b" too");
-    let moved = bench.open(&to.join("log"), false);
-    assert_eq!(moved.map(|(_, len)| len), Ok(11));
-    let stayed = bench.open(&neighbour.join("log"), false);
-    assert_eq!(stayed.map(|(_, len)| len), Ok(9));
 }
 
 fn rename_replaces_a_file(host: &mut dyn Host) {
@@ -461,20 +386,6 @@ fn removal_of_nothing_is_not_found(host: &mut dyn Host) {
     bench.fails(FileOp::Remove { path }, FaultKind::NotFound);
     let dir = root().join("no folder");
     bench.done(FileOp::RemoveDir { dir });
-}
-
-fn removed_folder_takes_its_contents_along(host: &mut dyn Host) {
-    let mut bench = Harness::new(host);
-    let dir = root().join("orders-0.deleted");
-    let inner = dir.join("inner");
-    bench.done(FileOp::CreateDir { dir: dir.clone() });
-    bench.done(FileOp::CreateDir { dir: inner.clone() });
-    bench.file(&dir.join("log"), b"gone");
-    bench.file(&inner.join("log"), b"gone too");
-    bench.done(FileOp::RemoveDir { dir: dir.clone() });
-    assert_eq!(bench.list(&root()), []);
-    bench.done(FileOp::CreateDir { dir: dir.clone() });
-    assert_eq!(bench.list(&dir), []);
 }
 
 fn sync_completes_for_files_and_folders(host: &mut dyn Host) {
