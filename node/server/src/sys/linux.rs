@@ -25,6 +25,9 @@ pub(super) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
 }
 
 pub(super) fn page_in(file: &File, at: u64, len: usize) -> io::Result<usize> {
+    // This doubles the system's own read-ahead, which goes on while the reader finds its pages cached.
+    let _ = fadvise(file, 0, None, Advice::Sequential);
+
     // Sending the pages there copies nothing, and unlike POSIX_FADV_WILLNEED it waits, reports errors and gets large folios.
     static NULL: LazyLock<Option<File>> =
         LazyLock::new(|| File::options().write(true).open("/dev/null").ok());
