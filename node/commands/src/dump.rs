@@ -16,6 +16,7 @@ use seedlog_core::{
     decode_internal_record,
     logdir::files::META_PROPERTIES,
 };
+use seedlog_server::files::DirLock;
 use serde_json::{Value, json};
 
 use super::{
@@ -54,7 +55,7 @@ pub fn run(args: &DumpArgs) -> Result<(), CommandError> {
             }
         }
     }
-    let unwritten = unwritten(&files);
+    let unwritten = unwritten(&files, &mut problems);
     for path in &files {
         let unwritten = path.canonicalize().ok().and_then(|it| unwritten.get(&it));
         let mut report = |problem: &dyn std::fmt::Display| {
@@ -76,7 +77,7 @@ pub fn run(args: &DumpArgs) -> Result<(), CommandError> {
 }
 
 /// Returns the acknowledged batches that only the journals of these segments' log directories have, by canonical path.
-fn unwritten(files: &[PathBuf]) -> BTreeMap<PathBuf, Unwritten> {
+fn unwritten(files: &[PathBuf], problems: &mut u64) -> BTreeMap<PathBuf, Unwritten> {
     let files = BTreeSet::from_iter(files.iter().filter_map(|it| it.canonicalize().ok()));
     let roots = BTreeSet::from_iter(files.iter().filter_map(|it| it.parent()?.parent()));
     let mut all = BTreeMap::new();
@@ -84,12 +85,16 @@ fn unwritten(files: &[PathBuf]) -> BTreeMap<PathBuf, Unwritten> {
         if !root.join(META_PROPERTIES).is_file() {
             continue;
         }
-        match journal::unwritten(root, |path| files.contains(path)) {
-            Ok(found) => all.extend(found),
-            // A busy broker overwrites its journal while it is read. That is no fault of the segments.
-            Err(error) => print_note(format_args!(
-                "The batches of the last second may be missing: {error}"
-            )),
+        let Err(error) = journal::unwritten(root, |path| files.contains(path), &mut all) else {
+            continue;
+        };
+
+        // A busy broker overwrites its journal while it is read. That is no fault of the files.
+        if DirLock::is_held_elsewhere(root) {
+            print_note("A broker is running, so the batches of the last second may be missing.");
+        } else {
+            *problems += 1;
+            print_error(format_args!("{error}; the newest batches may be missing"));
         }
     }
     all

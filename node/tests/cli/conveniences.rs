@@ -159,6 +159,15 @@ fn dump_prints_the_records_that_a_killed_broker_had_only_in_its_journal() {
     let dumped = Vec::from_iter(lines.iter().filter_map(|line| line["value"].as_str()));
     assert_eq!(dumped, values);
     assert_eq!(fs::read(&segment).unwrap(), bytes);
+
+    // Without the journal's headers, the output may lack acknowledged records.
+    let journal = broker.data.path().join("journal");
+    let mut bytes = fs::read(&journal).unwrap();
+    bytes[..8192].fill(0xff);
+    fs::write(&journal, bytes).unwrap();
+    let output = offline(&["dump", segment.to_str().unwrap()]);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(errors(&output).contains("the journal is corrupt"));
 }
 
 #[test]

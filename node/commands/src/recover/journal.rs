@@ -53,12 +53,12 @@ pub(crate) struct Unwritten {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// Returns what only the journal has of the segments that `is_wanted` accepts. Changes no file.
+/// Adds what only the journal has of the segments that `is_wanted` accepts, even if the rest of it is corrupt. Changes no file.
 pub(crate) fn unwritten(
     root: &Path,
     is_wanted: impl Fn(&Path) -> bool,
-) -> io::Result<BTreeMap<PathBuf, Unwritten>> {
-    let mut found = BTreeMap::new();
+    found: &mut BTreeMap<PathBuf, Unwritten>,
+) -> io::Result<()> {
     let replayed = run(root, |files, op| match op {
         FileOp::Write { file, at, data } if is_wanted(&files[&file]) => {
             let unwritten = match found.entry(files[&file].clone()) {
@@ -77,12 +77,10 @@ pub(crate) fn unwritten(
         other => open_or_read(root, files, other),
     })?;
 
-    if replayed.is_corrupt {
-        print_note(
-            "The journal is corrupt, or a broker is writing it. The newest batches may be missing.",
-        );
+    match replayed.is_corrupt {
+        true => Err(failure(root, "the journal is corrupt")),
+        false => Ok(()),
     }
-    Ok(found)
 }
 
 fn run(

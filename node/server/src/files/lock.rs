@@ -12,6 +12,7 @@ use std::{
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
     io::Errno,
+    process::{Flock, FlockType, fcntl_getlk},
 };
 
 use super::workers::locked;
@@ -154,6 +155,15 @@ impl DirLock {
             Err(Errno::AGAIN | Errno::ACCESS) => Err(in_use()),
             Err(errno) => Err(failed(errno.into())),
         }
+    }
+
+    /// Returns whether another process holds the lock. It needs no write access, and keeps no broker from starting.
+    ///
+    /// This process must not hold the lock, or it would lose it.
+    pub fn is_held_elsewhere(dir: &Path) -> bool {
+        let exclusive = Flock::from(FlockType::WriteLock);
+        File::open(dir.join(LOCK_FILE))
+            .is_ok_and(|file| matches!(fcntl_getlk(&file, &exclusive), Ok(Some(_))))
     }
 
     /// Keeps the lock file when the lock is released.
