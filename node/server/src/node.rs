@@ -169,7 +169,7 @@ fn limit_journal(config: &mut BrokerConfig, files_max: usize, volume: Option<Spa
             1024,
             partitions,
         ),
-        (broker_keys::SEEDLOG_JOURNAL_BYTES.name(), 64 << 20, bytes),
+        (broker_keys::SEEDLOG_JOURNAL_BYTES.name(), 256 << 20, bytes),
     ] {
         if limit < default {
             let setting = config.properties.entry(name.to_owned());

@@ -72,7 +72,7 @@ settings! {
     pub NUM_PARTITIONS: i64 = key("num.partitions", Int, Some("1"), AtLeast(1), ReadOnly, "Default partition count of new topics."),
     pub NUM_RECOVERY_THREADS_PER_DATA_DIR: i64 = known("num.recovery.threads.per.data.dir", Int, Some("2"), AtLeast(1), ClusterWide),
     pub SEEDLOG_JOURNAL_APPEND_MAX_BYTES: i64 = key("seedlog.journal.append.max.bytes", Int, Some("131072"), Between(0, 1_048_576), ReadOnly, "A partition with more unflushed bytes is fsynced in place instead of through the journal.").internal(),
-    pub SEEDLOG_JOURNAL_BYTES: i64 = key("seedlog.journal.bytes", Int, Some("67108864"), Between(0, 1_073_741_824), ReadOnly, "The size to which the journal grows; 0 turns it off.").internal(),
+    pub SEEDLOG_JOURNAL_BYTES: i64 = key("seedlog.journal.bytes", Int, Some("268435456"), Between(0, 1_073_741_824), ReadOnly, "The size to which the journal grows; 0 turns it off.").internal(),
     pub SEEDLOG_JOURNAL_MAX_PARTITIONS: i64 = key("seedlog.journal.max.partitions", Int, Some("1024"), AtLeast(1), ReadOnly, "The journal's partitions are fsynced in place once there are this many; lower by default under a low file descriptor limit.").internal(),
     pub SEEDLOG_LOG_DIR_IGNORES_CASE: bool = key("seedlog.log.dir.ignores.case", Boolean, Some("false"), Any, ReadOnly, "Whether topic names that differ only in case are rejected; set at startup if the log directory's file system ignores case.").internal(),
     pub SEEDLOG_SCRUB_BYTES_PER_SECOND: i64 = key("seedlog.scrub.bytes.per.second", Long, Some("4194304"), AtLeast(0), ClusterWide, "How fast the background scrub reads the logs; 0 turns it off.").internal(),
