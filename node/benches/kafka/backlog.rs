@@ -8,11 +8,11 @@ use std::{
 use seedlog_test_support::{
     data::now_ms,
     load::{self, Amount, BACKLOG_AGE, Consumer, FetchLimits, Topic},
+    page_cache::Segments,
 };
 
 use crate::{
     cluster::{Cluster, TICKS_PER_SECOND},
-    page_cache::Segments,
     raw::CONNECTIONS,
     report::Report,
     round_count,

@@ -25,7 +25,6 @@ mod counts;
 mod disk;
 mod load;
 mod log_size;
-mod page_cache;
 mod raw;
 mod report;
 mod rounds;

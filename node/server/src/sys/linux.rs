@@ -3,16 +3,19 @@
 use std::{
     fs::{self, File},
     io::{self, IoSliceMut},
-    os::fd::{AsFd as _, AsRawFd as _, BorrowedFd},
+    os::fd::{AsRawFd as _, BorrowedFd},
     path::Path,
-    sync::LazyLock,
 };
 
 use memmap2::MmapMut;
 use rustix::{
     fs::{Advice, Mode, OFlags, fadvise, open, sendfile, syncfs},
     io::{Errno, ReadWriteFlags, preadv2, pwrite, retry_on_intr},
+    pipe::{SpliceFlags, fcntl_setpipe_size, splice},
 };
+
+/// What Linux allows an unprivileged process by default.
+const PIPE_BYTES_MAX: usize = 1 << 20;
 
 pub(super) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<bool> {
     let slices = &mut [IoSliceMut::new(bytes)];
@@ -28,12 +31,16 @@ pub(super) fn page_in(file: &File, at: u64, len: usize) -> io::Result<usize> {
     // This doubles the system's own read-ahead, which goes on while the reader finds its pages cached.
     let _ = fadvise(file, 0, None, Advice::Sequential);
 
-    // Sending the pages there copies nothing, and unlike POSIX_FADV_WILLNEED it waits, reports errors and gets large folios.
-    static NULL: LazyLock<Option<File>> =
-        LazyLock::new(|| File::options().write(true).open("/dev/null").ok());
-    match &*NULL {
-        Some(null) => send_file(null.as_fd(), file, at, len),
-        None => super::posix::page_in(file, at, len),
+    // A pipe takes the pages without a copy. Unlike POSIX_FADV_WILLNEED, that waits, reports errors and gets large folios.
+    let Ok((_reader, writer)) = io::pipe() else {
+        return super::posix::page_in(file, at, len);
+    };
+    // The pipe's size is that of one read. The default size works too.
+    let _ = fcntl_setpipe_size(&writer, len.min(PIPE_BYTES_MAX));
+    let flags = SpliceFlags::empty();
+    match splice(file, Some(&mut { at }), &writer, None, len, flags) {
+        Err(errno) if is_unsupported(errno) => super::posix::page_in(file, at, len),
+        count => Ok(count?),
     }
 }
 

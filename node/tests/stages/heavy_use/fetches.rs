@@ -100,11 +100,31 @@ pub(crate) fn full_responses(dir: &Path, batch_bytes: usize) -> String {
     reads::check(&measurements)
 }
 
+/// Consumers of a backlog that is not cached make the broker read ahead. There are more of them than may do that at once.
+pub(crate) fn cold_backlog(dir: &Path) -> String {
+    const PARTITIONS: i32 = 24;
+    const CONSUMERS: usize = 12;
+    let mut cluster = Cluster::start(dir, Setup::plain(1, PARTITIONS), None);
+    let (topic, written) = write_backlog(&cluster, PARTITIONS, 15_000);
+    cluster.evict(TOPIC, PARTITIONS);
+
+    let before = Reads::of(&cluster);
+    let mut consumers = topic.consumers(CONSUMERS, &[0; PARTITIONS as usize], FetchLimits::JAVA);
+    let delivered = load::in_parallel(&mut consumers, Consumer::read_to_end);
+    assert_eq!(delivered, written);
+
+    cluster.assert_running();
+    reads::check_cold(Reads::of(&cluster).since(before))
+}
+
 /// Each partition of a backlog gets a second replica, whose fetches are full too.
-pub(crate) fn new_replica(dir: &Path) -> String {
+pub(crate) fn new_replica(dir: &Path, is_cold: bool) -> String {
     const PARTITIONS: i32 = 200;
     let mut cluster = Cluster::start(dir, Setup::plain(2, PARTITIONS), None);
     let (_, written) = write_backlog(&cluster, PARTITIONS, 300_000);
+    if is_cold {
+        cluster.evict(TOPIC, PARTITIONS);
+    }
     let (mut admin, before) = (Connection::to(cluster.addresses()[0]), Reads::of(&cluster));
     let partitions = |admin: &mut Connection| {
         let metadata = admin.metadata(TOPIC, Duration::from_mins(1));
@@ -134,7 +154,10 @@ pub(crate) fn new_replica(dir: &Path) -> String {
         reads.delivered >= written as f64,
         "the metrics lack the followers"
     );
-    reads::check(&[("read", reads)])
+    match is_cold {
+        true => reads::check_cold(reads),
+        false => reads::check(&[("read", reads)]),
+    }
 }
 
 /// Creates a topic with one replica, and fills it. Returns it with its size.

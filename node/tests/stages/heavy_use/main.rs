@@ -106,7 +106,11 @@ fn entries() -> Vec<Entry> {
         Entry::new("reads_full-responses_15kb", |dir| {
             fetches::full_responses(dir, 15_000)
         }),
-        Entry::new("reads_new-replica", fetches::new_replica),
+        Entry::new("reads_cold-backlog", fetches::cold_backlog),
+        Entry::new("reads_new-replica", |dir| fetches::new_replica(dir, false)),
+        Entry::new("reads_new-replica_cold", |dir| {
+            fetches::new_replica(dir, true)
+        }),
     ]);
 
     for kind in [Kind::Plain, Kind::Compacted, Kind::Tiered] {

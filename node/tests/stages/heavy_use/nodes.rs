@@ -11,7 +11,9 @@ use std::{
 use seedlog_test_support::{
     application::wait_until,
     broker::{Process, Site, http},
+    load::BACKLOG_AGE,
     node::Node,
+    page_cache::Segments,
     raw::Connection,
     s3::MockS3,
     status::HTTP,
@@ -167,18 +169,28 @@ impl Cluster {
         })
     }
 
-    /// Returns what all nodes have read with `read`, `pread` and `sendfile`, cached or not. Sockets are read with `recv`, which
-    /// Linux does not count here.
-    pub(crate) fn read_bytes(&self) -> f64 {
+    /// Adds up a field of `/proc/PID/io` over all nodes.
+    pub(crate) fn io_count(&self, field: &str) -> f64 {
         let each = self.processes.iter().map(|process| {
             let text = fs::read_to_string(format!("/proc/{}/io", process.pid()));
             let text = text.expect("the node runs");
-            let value = text.lines().find_map(|line| line.strip_prefix("rchar: "));
+            let mut fields = text.lines().filter_map(|line| line.split_once(": "));
+            let value = fields.find(|(name, _)| *name == field);
             value
-                .and_then(|it| it.parse::<f64>().ok())
+                .and_then(|(_, value)| value.parse::<f64>().ok())
                 .expect("a count")
         });
         each.sum()
+    }
+
+    /// Drops a topic's segments from the page cache.
+    pub(crate) fn evict(&self, topic: &str, partitions: i32) {
+        // Only what has left the tails and is on the disk can be dropped.
+        thread::sleep(BACKLOG_AGE);
+        rustix::fs::sync();
+        for site in &self.sites {
+            Segments::of(&site.log_dir(), topic, partitions).evict();
+        }
     }
 
     /// Checks the peak, and waits for the memory to return.

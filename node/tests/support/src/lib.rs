@@ -16,6 +16,7 @@ pub mod linking;
 pub mod links;
 pub mod load;
 pub mod node;
+pub mod page_cache;
 pub mod paths;
 pub mod preload;
 pub mod program;
