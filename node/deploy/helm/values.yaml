@@ -55,6 +55,11 @@ podMonitor:
   # With an authorizer, the metrics of topics, groups and links need a login to CLIENT with Describe on the cluster. An existing Secret
   # with the keys username and password for SASL, or tls.crt and tls.key for SSL; and ca.pem for TLS.
   loginSecret: ""
+# A ConfigMap with the Grafana dashboard.
+dashboard:
+  enabled: false
+  # Those by which Grafana's sidecar selects it.
+  labels: {grafana_dashboard: "1"}
 
 clusterDomain: cluster.local
 # How long any DNS cache may keep a pod's old address. A recreated pod joins the cluster only after this time.

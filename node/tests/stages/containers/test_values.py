@@ -141,6 +141,12 @@ def test_prometheus_logs_in_to_the_guides_cluster(release: Release) -> None:
         assert line in result.stdout, result.stderr
 
 
+def test_dashboard_is_installed_for_grafanas_sidecar(release: Release) -> None:
+    (installed,) = (it for name, it in render(release, "--set", "dashboard.enabled=true").items() if name.endswith("-dashboard"))
+    assert installed["metadata"]["labels"]["grafana_dashboard"] == "1"
+    assert installed["data"]["seedlog.json"] == (CHECKOUT / "node/deploy/helm/dashboard.json").read_text()
+
+
 def test_every_value_of_the_old_chart_is_accepted(release: Release) -> None:
     assert "StatefulSet/kafka" in render(release, "-f", str(old_chart() / "values.yaml"), "--set", "image=seedlog")
 

@@ -154,6 +154,23 @@ test("Prometheus sees a healthy cluster and a lagging group", async () => {
   assert.match(nodes.map(log).join(), /group rebalance started group="billing"/);
 });
 
+test("every query of the dashboard returns data, and a client's name stays text", async () => {
+  const { panels } = JSON.parse(readFileSync(join(__dirname, "../../../deploy/helm/dashboard.json"), "utf8"));
+  const cluster = JSON.parse(cli("cluster status --json")).cluster_id;
+  const settings = join(RUN, "client.properties");
+  writeFileSync(settings, `client.id=${MARKUP.replace("\\", "\\\\").replace("\n", "\\n")}\n`);
+  cli("topic list --command-config", { more: [settings] });
+  await sees(`count(seedlog_client_requests_total{client_id=${JSON.stringify(MARKUP)}}) > bool 0`, 1);
+
+  for (const { expr } of panels.flatMap(({ targets }) => targets)) {
+    const query = expr.replaceAll("$cluster", cluster).replaceAll("$__rate_interval", "1m");
+    await eventually(async () => {
+      const { data } = await (await fetch(`http://${prometheus}/api/v1/query?${new URLSearchParams({ query })}`)).json();
+      assert.ok(data.result.length > 0, query);
+    });
+  }
+});
+
 test("the status page shows the cluster before and after a kill, with names as text", async (context) => {
   browser = await chromium.launch({
     executablePath: CHROMIUM,
