@@ -72,7 +72,7 @@ pub mod replication;
 mod request;
 pub mod security;
 mod share;
-mod size;
+pub mod size;
 pub mod storage;
 #[cfg(test)]
 mod test_model;

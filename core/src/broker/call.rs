@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
+use seedlog_wire::security::CertificateValidity;
 
 use crate::{
     frontend::CheckedFrame,
@@ -120,6 +121,10 @@ pub enum Call {
     Schemas { id: u64, command: Box<Command> },
     /// A frame has waited this long for [admission](crate::admission). The driver reports this once a second while any does.
     RequestsWaited { seconds: u64 },
+    /// The levels at which the driver logs, by logger. It will apply an [`Event::LogLevelsChanged`](crate::event::Event).
+    LogLevels(Vec<(String, String)>),
+    /// The certificates that the driver's TLS uses from now on.
+    Certificates(Vec<CertificateValidity>),
     /// The deadline has passed.
     Timeout,
     /// Shut down cleanly: complete pending requests, flush, write the clean-shutdown marker, then emit
@@ -149,6 +154,8 @@ impl Call {
                 | Self::Volume { .. }
                 | Self::TokenKeys { .. }
                 | Self::RequestsWaited { .. }
+                | Self::LogLevels(_)
+                | Self::Certificates(_)
         )
     }
 }

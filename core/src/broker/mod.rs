@@ -27,6 +27,7 @@ mod coordinating;
 mod coordinator_calls;
 mod disk_watch;
 mod effects;
+mod forecasts;
 mod joining;
 mod liveness;
 pub mod mirroring;
@@ -114,6 +115,7 @@ pub struct Broker {
     /// Of the frames that the driver does not read for lack of memory.
     request_waits: LongWaits,
     stuck_partitions: stuck_partitions::StuckPartitions,
+    forecasts: forecasts::Forecasts,
 }
 
 #[derive(Debug)]
@@ -191,6 +193,7 @@ impl Broker {
             ignored_configs: Default::default(),
             request_waits: LongWaits::default(),
             stuck_partitions: stuck_partitions::StuckPartitions::new(),
+            forecasts: forecasts::Forecasts::default(),
             identity,
             config,
         };

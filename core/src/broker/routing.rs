@@ -68,6 +68,8 @@ impl Broker {
                 let waited = Duration::from_secs(seconds);
                 self.request_waits.on_rejected(now, waited);
             }
+            Call::LogLevels(levels) => self.frontend.loggers.start(levels),
+            Call::Certificates(certificates) => self.forecasts.certificates = certificates,
             Call::Timeout => self.on_timeout(),
             Call::Stop => self.stop(),
         }
@@ -183,6 +185,7 @@ impl Broker {
         self.outbound.on_timeout(self.now.instant);
         self.report_state_limits();
         self.report_full_budgets();
+        self.report_forecasts();
         self.report_stuck_partitions();
         self.on_raft_timeout();
         let (replicas, mut env) = self.replicas();

@@ -1,6 +1,11 @@
 //! A snapshot of a node for metrics and the status page.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use seedlog_wire::security::CertificateValidity;
 
 use super::{Broker, Stage, coordinating::Coordinators};
 use crate::{
@@ -12,8 +17,12 @@ use crate::{
         records::METADATA_VERSION,
     },
     coordinator::{GroupSummary, SharePartitionSummary, state_limit},
-    ids::{NodeId, Offset, TopicPartition},
-    protocol::health::{Condition, ConditionKind},
+    ids::{NodeId, Offset, TopicName, TopicPartition},
+    protocol::{
+        ApiKey, ErrorCode,
+        health::{Condition, ConditionKind},
+        private::UsageReport,
+    },
     raft::RaftProbe,
     remote::RemoteLogStatus,
     replica_manager::ScrubTotals,
@@ -58,6 +67,16 @@ pub struct Status {
     pub scrub: ScrubTotals,
     /// The share groups, apart from their members.
     pub shares: ShareStatus,
+    /// The largest clients, topics and partitions.
+    pub usage: UsageReport,
+    /// How often each error was in a response.
+    pub errors: Vec<(ApiKey, ErrorCode, u64)>,
+    /// The certificates of the key stores and trust stores.
+    pub certificates: Vec<CertificateValidity>,
+    /// Set while the disk is filling.
+    pub disk_full_in_seconds: Option<u64>,
+    /// The `retention.ms` of the topics in [`Self::groups`] that delete records by age.
+    pub retention_ms: BTreeMap<TopicName, i64>,
 }
 
 /// A broker's part in share groups.
@@ -263,6 +282,11 @@ impl Broker {
                 .filter(|partition| partition.state() != PartitionState::Deleted)
                 .map(replica)
                 .collect(),
+            retention_ms: retention_ms(cluster, &groups),
+            usage: self.frontend.usage.report(self.now.instant),
+            errors: self.frontend.usage.errors(),
+            certificates: self.forecasts.certificates.clone(),
+            disk_full_in_seconds: self.forecasts.disk_full_in_seconds(),
             groups,
             groups_omitted,
             is_disk_stalled: self.disk.is_stalled(),
@@ -297,6 +321,19 @@ impl Broker {
             (cluster.conditions).set(Source::StateLimits, full.map(describe).collect());
         }
     }
+}
+
+fn retention_ms(cluster: &Cluster, groups: &[GroupSummary]) -> BTreeMap<TopicName, i64> {
+    let offsets = groups.iter().flat_map(|group| &group.offsets);
+    let topics = BTreeSet::from_iter(offsets.map(|(partition, _)| &partition.topic));
+    let limit = |topic: &TopicName| {
+        let config = cluster.configs_of(topic.as_str()).log_or_defaults();
+        let limit = config
+            .retention_ms
+            .filter(|_| config.cleanup_policy.delete)?;
+        Some((topic.clone(), limit))
+    };
+    topics.into_iter().filter_map(limit).collect()
 }
 
 fn replica(partition: &Partition) -> ReplicaStatus {

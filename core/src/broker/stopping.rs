@@ -308,6 +308,7 @@ impl Broker {
     }
 
     fn finish_stop(&mut self) {
+        self.with_frontend(|frontend, services| frontend.close_audit(services));
         self.stage = Stage::Stopping(Stopping::Done);
         self.outputs.push_back(Effect::Stopped);
     }

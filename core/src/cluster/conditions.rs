@@ -26,6 +26,7 @@ pub(crate) enum Source {
     Import,
     Authorizer,
     OldPeers,
+    Forecasts,
 }
 
 #[derive(Debug, Default)]

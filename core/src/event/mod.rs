@@ -2,10 +2,12 @@
 
 mod metadata;
 mod reasons;
+mod requests;
 
 pub use self::{
     metadata::MetadataChange,
     reasons::{OfflineReason, PayloadFault, StartReason},
+    requests::{AuditEntry, ReceivedRequest, RejectedWrite, Requester},
 };
 use crate::{
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
@@ -400,6 +402,8 @@ pub enum Event {
         reason: &'static str,
         /// The member that caused it, if any.
         member: Option<String>,
+        /// The client id and the host of that member, if its own id does not show them and it is still in the group.
+        client: Option<(String, String)>,
     },
     /// A group has a new assignment.
     GroupAssigned {
@@ -488,6 +492,14 @@ pub enum Event {
         /// False while a starting node admits only super users.
         is_metadata_loaded: bool,
     },
+    /// A line of the audit log.
+    Audited(Box<AuditEntry>),
+    /// A producer has got an error that a change of leader does not explain.
+    WriteRejected(Box<RejectedWrite>),
+    /// A request has arrived while the logger `seedlog::request` is on.
+    RequestReceived(Box<ReceivedRequest>),
+    /// The driver must now log at these levels, by logger.
+    LogLevelsChanged(Vec<(String, String)>),
     /// The clean-shutdown marker was written, or was found at startup.
     CleanShutdown {
         /// Whether the marker was found at start and its broker epoch is plausible.

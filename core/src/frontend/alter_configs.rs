@@ -1,9 +1,9 @@
 //! The broker's side of AlterConfigs and IncrementalAlterConfigs. It rejects resources that name another broker, since only that
-//! broker knows its own settings, and forwards the rest to the controller.
+//! broker knows its own settings, alters its own loggers, and forwards the rest to the controller.
 
 use std::convert::identity;
 
-use super::{Call, Frontend, RequestContext, Services};
+use super::{Call, Frontend, RequestContext, Services, loggers};
 use crate::{
     cluster::ReplyTo,
     controller::{AnyRequest, ControllerRequest, decide::legacy_result, image::ResourceKind},
@@ -24,8 +24,10 @@ pub(super) fn execute(
     context: &RequestContext,
     mut request: IncrementalAlterConfigsRequestData,
 ) {
-    let rejected = reject_other_brokers(&mut request.resources, services.cluster.node_id(), |it| {
-        (it.resource_type, &it.resource_name)
+    let own = services.cluster.node_id();
+    let rejected = decide_here(&mut request.resources, |it| match it.resource_type {
+        loggers::RESOURCE_TYPE => Some(frontend.loggers.alter(services, it, request.validate_only)),
+        resource_type => reject_other_broker(resource_type, &it.resource_name, own),
     });
     if request.resources.is_empty() && !rejected.is_empty() {
         let mut response = IncrementalAlterConfigsResponseData::default();
@@ -45,8 +47,9 @@ pub(super) fn replace(
     context: &RequestContext,
     mut request: AlterConfigsRequestData,
 ) {
-    let rejected = reject_other_brokers(&mut request.resources, services.cluster.node_id(), |it| {
-        (it.resource_type, &it.resource_name)
+    let own = services.cluster.node_id();
+    let rejected = decide_here(&mut request.resources, |it| {
+        reject_other_broker(it.resource_type, &it.resource_name, own)
     });
     if request.resources.is_empty() {
         let mut response = AlterConfigsResponseData::default();
@@ -58,7 +61,7 @@ pub(super) fn replace(
     services.cluster.submit(services.now, context, request, to);
 }
 
-/// Inserts the results of resources that were rejected here at their positions in the request.
+/// Inserts the results of resources that were decided here at their positions in the request.
 pub(super) fn complete<T>(
     all: &mut Vec<T>,
     rejected: Vec<(usize, AlterConfigsResourceResponse)>,
@@ -73,118 +76,45 @@ pub(super) fn complete<T>(
     all.extend(decided);
 }
 
-/// Removes the resources that name another broker and returns their results.
-fn reject_other_brokers<T>(
-    resources: &mut Vec<T>,
-    own: NodeId,
-    type_and_name: fn(&T) -> (i8, &KafkaString),
-) -> Vec<(usize, AlterConfigsResourceResponse)> {
-    let mut rejected = Vec::new();
-    for (at, resource) in std::mem::take(resources).into_iter().enumerate() {
-        let (resource_type, name) = type_and_name(&resource);
-        match other_broker_error(resource_type, name.as_str(), own) {
-            None => resources.push(resource),
-            Some(message) => rejected.push((
-                at,
-                AlterConfigsResourceResponse {
-                    error_code: ErrorCode::InvalidRequest.code(),
-                    error_message: Some(KafkaString::from(message)),
-                    resource_type,
-                    resource_name: name.clone(),
-                    ..AlterConfigsResourceResponse::default()
-                },
-            )),
-        }
-    }
-    rejected
+/// Returns whether a request is for this node alone, so that a controller listener serves it like a broker's.
+pub(super) fn names_only_loggers(request: &IncrementalAlterConfigsRequestData) -> bool {
+    let mut resources = request.resources.iter();
+    !request.resources.is_empty() && resources.all(|it| it.resource_type == loggers::RESOURCE_TYPE)
 }
 
-/// Returns an error message if this broker may not alter the resource.
-fn other_broker_error(resource_type: i8, name: &str, own: NodeId) -> Option<String> {
-    let is_broker = resource_type == ResourceKind::Broker.code();
-    if !is_broker || name.is_empty() {
+/// Removes the resources for which `decide` has a result, and returns those results with their positions.
+fn decide_here<T>(
+    resources: &mut Vec<T>,
+    mut decide: impl FnMut(&T) -> Option<AlterConfigsResourceResponse>,
+) -> Vec<(usize, AlterConfigsResourceResponse)> {
+    let mut decided = Vec::new();
+    for (at, resource) in std::mem::take(resources).into_iter().enumerate() {
+        match decide(&resource) {
+            None => resources.push(resource),
+            Some(result) => decided.push((at, result)),
+        }
+    }
+    decided
+}
+
+fn reject_other_broker(
+    resource_type: i8,
+    name: &KafkaString,
+    own: NodeId,
+) -> Option<AlterConfigsResourceResponse> {
+    if resource_type != ResourceKind::Broker.code() || name.is_empty() {
         return None;
     }
-    match name.parse::<i32>() {
-        Ok(id) if NodeId(id) == own => None,
-        Ok(_) => Some(format!(
-            "Unexpected broker id, expected {own}, but received {name}"
-        )),
-        Err(_) => Some(format!("Node id must be an integer, but it is: {name}")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::protocol::messages::AlterConfigsResource;
-
-    fn resource(kind: ResourceKind, name: &str) -> AlterConfigsResource {
-        AlterConfigsResource {
-            resource_type: kind.code(),
-            resource_name: KafkaString::from(name.to_owned()),
-            ..AlterConfigsResource::default()
-        }
-    }
-
-    #[test]
-    fn only_other_brokers_are_rejected_and_results_keep_request_order() {
-        let names = [
-            (ResourceKind::Broker, "3"),
-            (ResourceKind::Topic, "3"),
-            (ResourceKind::Broker, "x"),
-            (ResourceKind::Broker, "2"),
-            (ResourceKind::Broker, ""),
-        ];
-        let mut request = IncrementalAlterConfigsRequestData {
-            resources: names.map(|(kind, name)| resource(kind, name)).into(),
-            ..IncrementalAlterConfigsRequestData::default()
-        };
-        let rejected = reject_other_brokers(&mut request.resources, NodeId(2), |it| {
-            (it.resource_type, &it.resource_name)
-        });
-        let left = |request: &IncrementalAlterConfigsRequestData| {
-            let named = request.resources.iter();
-            named
-                .map(|resource| resource.resource_name.as_str().to_owned())
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(left(&request), ["3", "2", ""]);
-        let texts: Vec<_> = rejected
-            .iter()
-            .map(|(_, rejection)| {
-                rejection
-                    .error_message
-                    .as_ref()
-                    .unwrap()
-                    .as_str()
-                    .to_owned()
-            })
-            .collect();
-        assert_eq!(
-            texts,
-            [
-                "Unexpected broker id, expected 2, but received 3",
-                "Node id must be an integer, but it is: x"
-            ]
-        );
-        let decided = left(&request)
-            .iter()
-            .map(|name| AlterConfigsResourceResponse {
-                resource_name: KafkaString::from(name.clone()),
-                ..AlterConfigsResourceResponse::default()
-            })
-            .collect();
-        let mut response = IncrementalAlterConfigsResponseData {
-            responses: decided,
-            ..IncrementalAlterConfigsResponseData::default()
-        };
-        complete(&mut response.responses, rejected, identity);
-        let codes: Vec<_> = response
-            .responses
-            .iter()
-            .map(|response| (response.resource_name.as_str(), response.error_code))
-            .collect();
-        assert_eq!(codes, [("3", 42), ("3", 0), ("x", 42), ("2", 0), ("", 0)]);
-    }
+    let message = match name.as_str().parse::<i32>() {
+        Ok(id) if NodeId(id) == own => return None,
+        Ok(_) => format!("Unexpected broker id, expected {own}, but received {name}"),
+        Err(_) => format!("Node id must be an integer, but it is: {name}"),
+    };
+    Some(AlterConfigsResourceResponse {
+        error_code: ErrorCode::InvalidRequest.code(),
+        error_message: Some(KafkaString::from(message)),
+        resource_type,
+        resource_name: name.clone(),
+        ..AlterConfigsResourceResponse::default()
+    })
 }

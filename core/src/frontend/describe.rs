@@ -1,6 +1,8 @@
 //! Handles ApiVersions, DescribeCluster, DescribeQuorum and DescribeConfigs.
 
-use super::{Call, Frontend, RequestContext, Services, metadata};
+use std::collections::BTreeMap;
+
+use super::{Call, Frontend, RequestContext, Services, loggers, metadata};
 use crate::{
     cluster::{Cluster, ReplyTo},
     controller::ControllerRequest,
@@ -205,6 +207,16 @@ pub(super) fn configs(
     call: Call,
     request: &DescribeConfigsRequestData,
 ) {
-    let response = services.cluster.describe_configs(request);
+    let mut response = services.cluster.describe_configs(request);
+
+    // The loggers are this node's own, and no part of the metadata.
+    let is_logger = |resource_type: i8| resource_type == loggers::RESOURCE_TYPE;
+    let resources = (request.resources.iter()).filter(|it| is_logger(it.resource_type));
+    let resources = BTreeMap::from_iter(resources.map(|it| (it.resource_name.as_str(), it)));
+    for result in (response.results.iter_mut()).filter(|it| is_logger(it.resource_type)) {
+        if let Some(resource) = resources.get(result.resource_name.as_str()) {
+            *result = (frontend.loggers).describe(services.cluster.node_id(), resource);
+        }
+    }
     frontend.respond(services, call, response);
 }

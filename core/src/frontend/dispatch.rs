@@ -190,7 +190,9 @@ impl Frontend {
             RequestBody::DescribeQuorum(request) => {
                 describe::quorum(self, services, call, context, request);
             }
-            RequestBody::IncrementalAlterConfigs(request) if is_broker => {
+            RequestBody::IncrementalAlterConfigs(request)
+                if is_broker || alter_configs::names_only_loggers(&request) =>
+            {
                 alter_configs::execute(self, services, call, context, request);
             }
             RequestBody::AlterConfigs(request) if is_broker => {

@@ -14,7 +14,7 @@ use crate::{
                 DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
             },
         },
-        private::Carrier,
+        private::{Carrier, UsageQuery},
     },
     replication::{Partition, PartitionState, Partitions, SlotId, Tiers},
     time::Instant,
@@ -143,11 +143,13 @@ pub(super) fn execute(
         result.total_bytes = i64::try_from(volume.total_bytes).unwrap_or(i64::MAX);
         result.usable_bytes = i64::try_from(volume.usable_bytes).unwrap_or(i64::MAX);
     }
-    frontend.respond(
-        services,
-        call,
-        DescribeLogDirsResponseData::default().with_results(vec![result]),
-    );
+
+    let usage =
+        (request.has_payload::<UsageQuery>()).then(|| frontend.usage.report(services.now.instant));
+    let response = DescribeLogDirsResponseData::default()
+        .with_results(vec![result])
+        .with_optional_payload(usage.as_ref());
+    frontend.respond(services, call, response);
 }
 
 pub(super) fn path(services: &Services<'_>) -> String {

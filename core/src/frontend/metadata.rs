@@ -60,14 +60,16 @@ pub(super) fn execute(
     let now = services.now;
     let reply_to = ReplyTo::Metadata(Box::new((call, request)));
     let layers = services.cluster.layers();
-    let request = ControllerRequest::CreateTopics(CreateTopicsRequestData {
+    let request = CreateTopicsRequestData {
         topics: missing
             .iter()
             .map(|name| creatable(&layers, name))
             .collect(),
         timeout_ms: 30_000,
         ..CreateTopicsRequestData::default()
-    });
+    };
+    frontend.begin_auto_creation_audit(now.instant, call, context, &request);
+    let request = ControllerRequest::CreateTopics(request);
     services.cluster.submit(now, context, request, reply_to);
 }
 

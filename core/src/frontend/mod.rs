@@ -30,6 +30,7 @@ mod acls;
 mod admin;
 mod alter_configs;
 mod alter_log_dirs;
+mod audit;
 mod authentication;
 mod authorize;
 mod budget;
@@ -49,6 +50,7 @@ mod links;
 mod list_offsets;
 mod local;
 mod log_dirs;
+mod loggers;
 mod markers;
 mod metadata;
 mod opening;
@@ -65,6 +67,7 @@ mod session_ids;
 mod share;
 mod stored_access;
 mod topic_partitions;
+mod usage;
 mod verification;
 
 pub(crate) use authentication::Authenticator;
@@ -120,6 +123,9 @@ pub(crate) struct Frontend {
     verifications: verification::Verifications,
     markers: markers::PendingMarkers,
     local: local::LocalCalls,
+    pub(crate) usage: usage::Usage,
+    audit: audit::Audit,
+    pub(crate) loggers: loggers::Loggers,
 }
 
 impl Frontend {
@@ -160,6 +166,9 @@ impl Frontend {
             verifications: verification::Verifications::default(),
             markers: markers::PendingMarkers::default(),
             local: local::LocalCalls::default(),
+            usage: usage::Usage::default(),
+            audit: audit::Audit::default(),
+            loggers: loggers::Loggers::default(),
         }
     }
 
@@ -307,6 +316,8 @@ impl Frontend {
         delete_records::on_timeout(self, services);
         log_dirs::resume_next(self, services);
         find_coordinator::resume(self, services);
+        self.audit.on_timeout(services);
+        self.usage.on_timeout(services.now.instant);
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -385,6 +396,9 @@ impl Frontend {
         }
         let mut body = body.into();
         let has_request_quota = self.amend(services, call, &mut body);
+        self.count_errors(services, call, &body);
+        self.audit.finish(services, call.token, Some(&body));
+
         let written = match call.envelope {
             None => encode_response(call.version, call.correlation_id, body),
             Some(outer) => forwarding::seal_response(call.version, call.correlation_id, body)
@@ -407,6 +421,7 @@ impl Frontend {
         token: RequestToken,
         frame: Option<Frame>,
     ) {
+        self.count_response(token.connection, frame.as_ref().map_or(0, Frame::len));
         if self.connections.complete(token, frame, outputs) {
             self.make_runnable(token.connection);
         } else {

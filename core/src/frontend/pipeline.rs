@@ -67,6 +67,7 @@ impl Frontend {
 
         // ACLs and quotas remove entries from the request, so that later steps see only what is permitted.
         if from <= Step::Authorize {
+            self.begin_audit(services, &request);
             if let Err(denial) = self.authorize(services, &mut request, listener) {
                 return self.deny(services, request, denial);
             }
@@ -124,6 +125,9 @@ impl Frontend {
             client_id: header.client_id,
             listener: self.connections.listener(connection).unwrap_or(0),
         };
+
+        self.count_request(call, &context, header.api, frame.bytes.len());
+        self.log_request(services, call, &context, (header.api, frame.bytes.len()));
 
         // A producer's quota counts the whole frame, whose size only this step knows.
         if !services.cluster.image().quotas().is_empty() {

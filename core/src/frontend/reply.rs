@@ -38,6 +38,8 @@ impl Frontend {
                 let (call, request) = *waiting;
                 let rejected = match reply {
                     AnyReply::Public(ControllerReply::CreateTopics(response)) => {
+                        let body = ResponseBody::CreateTopics(response.clone());
+                        self.audit.finish(services, call.token, Some(&body));
                         mutations::settle_auto_creation(
                             self,
                             services.now.instant,
@@ -67,6 +69,7 @@ impl Frontend {
             ControllerReply::DescribeQuorum(response) => self.respond(services, call, response),
             // Closing the connection makes the client retry at the next active controller.
             ControllerReply::NotController | ControllerReply::AutoCreateTopics(_) => {
+                self.audit.finish(services, call.token, None);
                 let reason = "the controller resigned before it decided".to_owned();
                 self.close(services.outputs, call.token, reason);
             }

@@ -2,6 +2,7 @@
 //! list starts with its length.
 
 use bytes::{Buf as _, Bytes};
+use seedlog_wire::security::CertificateValidity;
 
 use super::Entry;
 use crate::{
@@ -203,6 +204,16 @@ impl<'a> Encoder<'a> {
             }
             Call::EndOfStream { connection } => self.timed(13, now).numbers(&[connection.0]),
             Call::RequestsWaited { seconds } => self.numbers(&[14, *seconds]),
+            Call::LogLevels(levels) => self
+                .numbers(&[15])
+                .list(levels.iter(), |out, (name, level)| {
+                    out.bytes(name).bytes(level)
+                }),
+            Call::Certificates(all) => self.numbers(&[16]).list(all.iter(), |out, it| {
+                let [end, start] = [it.not_after_s, it.not_before_s].map(i64::cast_unsigned);
+                out.numbers(&[end, start, it.is_trusted.into()])
+                    .bytes(&it.subject)
+            }),
         }
     }
 
@@ -379,6 +390,15 @@ impl Decoder {
             14 => Call::RequestsWaited {
                 seconds: self.number()?,
             },
+            15 => Call::LogLevels(self.list(|it| Some((it.text()?, it.text()?)))?),
+            16 => Call::Certificates(self.list(|it| {
+                Some(CertificateValidity {
+                    not_after_s: it.number::<u64>()?.cast_signed(),
+                    not_before_s: it.number::<u64>()?.cast_signed(),
+                    is_trusted: it.number::<u8>()? == 1,
+                    subject: it.text()?,
+                })
+            })?),
             _ => return None,
         })
     }

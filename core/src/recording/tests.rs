@@ -170,6 +170,13 @@ fn a_call_keeps_its_time_exactly_if_the_broker_reads_it() {
             reason: name(),
         },
         Call::RequestsWaited { seconds: 2 },
+        Call::LogLevels(vec![("root".to_owned(), "INFO".to_owned())]),
+        Call::Certificates(vec![seedlog_wire::security::CertificateValidity {
+            not_after_s: 2,
+            not_before_s: -1,
+            subject: "CN=a".to_owned(),
+            is_trusted: true,
+        }]),
         Call::RangeUnreadable {
             connection,
             error: RangeError {

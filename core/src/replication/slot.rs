@@ -16,7 +16,7 @@ impl SlotId {
         u32::try_from(index).ok().map(Self)
     }
 
-    pub(super) const fn as_usize(self) -> usize {
+    pub(crate) const fn as_usize(self) -> usize {
         self.0 as usize
     }
 

@@ -12,6 +12,7 @@ mod settings;
 mod tests;
 mod unsupported;
 
+pub use seedlog_wire::security::CertificateValidity;
 pub use seedlog_wire::security::{
     Authenticated, Login, SecurityProtocol, UNAUTHENTICATED_FRAME_BYTES_MAX, jaas_options,
     listener_setting, salted_password,

@@ -19,7 +19,7 @@ pub(crate) enum ConfigTarget {
 impl ConfigTarget {
     pub(crate) const ALL: [Self; 3] = [Self::Group, Self::Broker, Self::Topic];
 
-    /// Kafka's other resource types, of which there are no resources here: broker loggers and client metrics.
+    /// Kafka's other resource types, which the metadata does not hold: broker loggers and client metrics.
     pub(crate) const OTHER_CODES: [i8; 2] = [8, 16];
 
     pub(crate) const fn code(self) -> i8 {

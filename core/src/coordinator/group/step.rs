@@ -159,12 +159,14 @@ impl Step<'_> {
         epoch: i32,
         reason: &'static str,
         member: Option<&str>,
+        client: Option<(&str, &str)>,
     ) {
         self.effects.events.push(Event::GroupRebalanceStarted {
             group: self.group.to_string(),
             epoch,
             reason,
             member: member.map(str::to_owned),
+            client: client.map(|(id, host)| (id.to_owned(), host.to_owned())),
         });
     }
 

@@ -31,7 +31,7 @@ use crate::{
 /// Without a response, closing the connection is the only way to report the error.
 const ACKS_ZERO_DENIED: &str = "a Produce with acks=0 was denied";
 
-const fn is_login(api: ApiKey) -> bool {
+pub(super) const fn is_login(api: ApiKey) -> bool {
     matches!(
         api,
         ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
@@ -78,6 +78,9 @@ impl Frontend {
 
         let mut check = Check::new(subject, services.cluster, call.version, listener);
         let outcome = check.request(body);
+        if outcome.is_err() || !check.removed.is_empty() {
+            self.audit.on_denial(call.token, &check.removed);
+        }
         services
             .outputs
             .extend(check.event(body.api()).map(Effect::Event));
@@ -100,6 +103,8 @@ impl Frontend {
 
         // Clients treat an authorization error as final, but retry after a lost connection.
         let Denial::Error(error) = denial else {
+            self.audit.on_denial(call.token, &[]);
+            self.audit.finish(services, call.token, None);
             let reason = self.authenticator.stored.stale_reason();
             return self.close(services.outputs, call.token, reason);
         };
@@ -108,6 +113,7 @@ impl Frontend {
         match body {
             RequestBody::Fetch(_) => fetch::reject(self, services, call, error),
             _ if is_acks_zero(&body) => {
+                self.count_errors(services, call, &rejection(body, call.version, error));
                 self.close(services.outputs, call.token, ACKS_ZERO_DENIED.to_owned())
             }
             _ => self.respond(services, call, rejection(body, call.version, error)),

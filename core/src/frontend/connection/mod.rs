@@ -20,12 +20,12 @@ mod shares;
 mod state;
 
 use self::{
-    memory::PinnedMemory,
+    memory::{Class, PinnedMemory},
     produces::ProduceMemory,
     repeats::Repeat,
     state::{Connection, InFlight, Stream},
 };
-use super::{RequestFrame, authentication::Session};
+use super::{RequestFrame, authentication::Session, usage::Client};
 use crate::{
     capacity::Capacity,
     config::MemoryBudget,
@@ -304,6 +304,21 @@ impl Connections {
     ) -> Option<(usize, &mut Session)> {
         let state = self.connections.get_mut(&connection)?;
         Some((state.listener.into(), &mut state.session))
+    }
+
+    /// Returns the place for a connection's sender; `None` for a follower, and on a controller listener.
+    #[inline]
+    pub(super) fn client_entry(
+        &mut self,
+        connection: ConnectionId,
+    ) -> Option<&mut Option<Box<Client>>> {
+        let state = self.connections.get_mut(&connection)?;
+        (state.pinned.class() == Class::Client).then_some(&mut state.client)
+    }
+
+    #[inline]
+    pub(super) fn client(&mut self, connection: ConnectionId) -> Option<&mut Client> {
+        self.client_entry(connection)?.as_deref_mut()
     }
 
     /// Returns the client's address, or the unspecified address once the connection is closed.

@@ -138,6 +138,10 @@ impl Connections {
         state.is_some_and(|it| std::mem::replace(&mut it.mute.has_mutation_turn, has_turn))
     }
 
+    pub(in crate::frontend) fn muted_until(&self, connection: ConnectionId) -> Option<Instant> {
+        self.connections.get(&connection)?.mute.until
+    }
+
     pub(in crate::frontend) fn mute_deadline(&self) -> Option<Instant> {
         self.muted.first().map(|(until, _)| *until)
     }

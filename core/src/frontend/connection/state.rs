@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     capacity::Capacity,
-    frontend::{RequestFrame, authentication::Session},
+    frontend::{RequestFrame, authentication::Session, usage::Client},
     ids::ConnectionId,
     storage::Frame,
 };
@@ -36,6 +36,7 @@ pub(super) struct Connection {
     pub(super) listener: u16,
     pub(super) peer: IpAddr,
     pub(super) session: Session,
+    pub(super) client: Option<Box<Client>>,
     pub(super) in_flight: VecDeque<InFlight>,
     pub(super) backlog: VecDeque<RequestFrame>,
     pub(super) bytes: usize,
@@ -70,6 +71,7 @@ impl Connection {
             listener,
             peer,
             session: Session::default(),
+            client: None,
             in_flight: VecDeque::new(),
             backlog: VecDeque::new(),
             bytes: 0,

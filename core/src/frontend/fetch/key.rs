@@ -29,7 +29,7 @@ impl TopicKey {
         }
     }
 
-    fn named(&self) -> TopicRef<'_> {
+    pub(super) fn named(&self) -> TopicRef<'_> {
         match self {
             Self::Name(name) => TopicRef::Name(name.as_str()),
             Self::Id(id) => TopicRef::Id(*id),

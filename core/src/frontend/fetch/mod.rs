@@ -32,7 +32,9 @@ use crate::{
     ids::NodeId,
     log::{FetchSlice, ReadError, ReadId},
     planted::Planted,
-    protocol::{ErrorCode, FetchPartition, FetchRequest, FetchResponse, encode_fetch_response},
+    protocol::{
+        ApiKey, ErrorCode, FetchPartition, FetchRequest, FetchResponse, encode_fetch_response,
+    },
     replication::{SessionError, SessionRequest, SlotId},
 };
 
@@ -158,6 +160,7 @@ pub(super) fn reject(
     call: Call,
     code: ErrorCode,
 ) {
+    frontend.count_error(call, ApiKey::Fetch, code);
     let response = FetchResponse {
         error_code: code,
         throttle_time_ms: quotas::requests::throttle_time(frontend, services, call),

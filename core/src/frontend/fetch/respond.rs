@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use super::{Fetching, PartitionFetch, end};
 use crate::{
-    frontend::{Frontend, Services, quotas},
+    frontend::{
+        Call, Frontend, Services, quotas,
+        usage::{Failure, Flow},
+    },
     ids::NodeId,
     protocol::{
-        ErrorCode, FetchPartitionResponse, FetchRecords, FetchResponse, FetchTopicResponse,
+        ApiKey, ErrorCode, FetchPartitionResponse, FetchRecords, FetchResponse, FetchTopicResponse,
         LeaderIdAndEpoch, SmallArray, encode_fetch_response,
     },
     replication::FetchContext,
@@ -70,11 +73,47 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
             response.node_endpoints = services.endpoints(&listener, &leaders);
         }
     }
+    let flow = sender
+        .follower()
+        .map_or(Flow::Consumed, |_| Flow::Replicated);
+    count(frontend, services, call, flow, &entries);
     let (topics, slices) = by_topic(entries);
     response.topics = topics.into();
     match encode_fetch_response(call.version, call.correlation_id, &response) {
         Ok(frame) => frontend.send_records(services, call, frame, slices),
         Err(error) => frontend.close(services.outputs, call.token, error.to_string()),
+    }
+}
+
+fn count(
+    frontend: &mut Frontend,
+    services: &Services<'_>,
+    call: Call,
+    flow: Flow,
+    entries: &[PartitionFetch],
+) {
+    let mut is_explained = false;
+    for entry in entries {
+        if let Ok(slot) = entry.slot {
+            let bytes = entry.parts.iter().map(Part::len).sum();
+            let size = (
+                bytes,
+                entry.counted_end.saturating_sub(entry.wanted.fetch_offset),
+            );
+            (frontend.usage.topics).count(services.partitions, slot, flow, size);
+        }
+
+        let (api, error) = (ApiKey::Fetch, entry.response.error_code);
+        if error.is_error() {
+            frontend.count_error(call, api, error);
+            let failure = Failure {
+                api,
+                error,
+                topic: Some(entry.key.topic.named()),
+                message: None,
+            };
+            is_explained = is_explained || frontend.note_failure(services, call, failure).is_some();
+        }
     }
 }
 

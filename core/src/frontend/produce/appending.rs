@@ -15,7 +15,11 @@ use crate::{
     },
     capacity::Capacity,
     controller::Capability,
-    frontend::{Call, CheckedFrame, Services, TopicRef, verification::Verified},
+    frontend::{
+        Call, CheckedFrame, Services, TopicRef,
+        usage::{Flow, TopicUsage},
+        verification::Verified,
+    },
     ids::Offset,
     log::{SequenceError, Sequenced},
     planted::Planted,
@@ -75,6 +79,7 @@ impl Appending {
     pub(super) fn run(
         &mut self,
         produces: &mut PendingProduces,
+        usage: &mut TopicUsage,
         services: &mut Services<'_>,
         partial_response: &mut PartialResponse,
     ) -> bool {
@@ -121,7 +126,7 @@ impl Appending {
                 let appended = if self.batches >= BATCHES_MAX {
                     Poll::Ready(Err(ProduceError::code(ErrorCode::InvalidRequest)))
                 } else {
-                    append(produces, services, &target, &mut self.validation)
+                    append(produces, usage, services, &target, &mut self.validation)
                 };
                 let work = produces.validator.take_work();
                 produces.budget.spend(work, now, planted);
@@ -281,6 +286,7 @@ impl Target<'_> {
 /// Appends one partition's batch; returns its log and the new end, if an acknowledgement follows.
 fn append(
     produces: &mut PendingProduces,
+    usage: &mut TopicUsage,
     services: &mut Services<'_>,
     target: &Target<'_>,
     validation: &mut Validation,
@@ -332,10 +338,12 @@ fn append(
         (Ok(sequenced), _) => sequenced,
     };
 
+    let size = (records.map_or(0, Bytes::len), header.count().into());
     let batch = SequencedBatch::new(batch, sequenced);
     partitions
         .append_sequenced(&mut context, slot, batch, acks, target.token)
         .map_err(|rejection| ProduceError::of_append(rejection, log_start))?;
+    usage.count(partitions, slot, Flow::Produced, size);
     let appended = partitions.get(slot).filter(|_| acks != Acks::None);
     Poll::Ready(Ok(appended.map(|it| (slot, it.log().end()))))
 }

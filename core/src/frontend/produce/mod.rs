@@ -137,7 +137,12 @@ fn advance(
 ) {
     let (id, call) = (appending.id, appending.call);
     let produces = &mut frontend.produces;
-    let deadline = if !appending.run(produces, services, &mut partial_response) {
+    let deadline = if !appending.run(
+        produces,
+        &mut frontend.usage.topics,
+        services,
+        &mut partial_response,
+    ) {
         frontend.connections.hold(call.token, true);
         produces.suspended.push_back(appending);
         None
@@ -145,6 +150,9 @@ fn advance(
         // There is no response to carry an error, so the connection is closed, as in Kafka.
         let amendments = frontend.connections.amendments(call.token);
         if appending.has_failed || amendments.is_some_and(|it| it.filter.is_some()) {
+            let mut unsent = partial_response.take().into();
+            frontend.amend(services, call, &mut unsent);
+            frontend.count_errors(services, call, &unsent);
             let reason = "a Produce with acks=0 failed".to_owned();
             return frontend.close(services.outputs, call.token, reason);
         }
@@ -228,12 +236,9 @@ impl PartialResponse {
         services.endpoints(&listener, &leaders)
     }
 
-    fn send(mut self, frontend: &mut Frontend, services: &mut Services<'_>, call: Call) {
-        let node_endpoints = if call.version >= LEADER_SINCE {
-            self.name_leaders(frontend, services, call)
-        } else {
-            Vec::new()
-        };
+    /// Leaves the lists empty, for reuse.
+    #[inline]
+    fn take(&mut self) -> ProduceResponse {
         for (topic, entries) in self.topics.iter_mut().zip(&mut self.entries) {
             topic.partitions = match entries.pop() {
                 Some(only) if entries.is_empty() => SmallArray::one(only.response),
@@ -246,15 +251,26 @@ impl PartialResponse {
             Some(only) if self.topics.is_empty() => SmallArray::one(only),
             last => SmallArray::Many(Vec::from_iter(self.topics.drain(..).chain(last))),
         };
+        ProduceResponse {
+            topics,
+            ..ProduceResponse::default()
+        }
+    }
+
+    fn send(mut self, frontend: &mut Frontend, services: &mut Services<'_>, call: Call) {
+        let node_endpoints = if call.version >= LEADER_SINCE {
+            self.name_leaders(frontend, services, call)
+        } else {
+            Vec::new()
+        };
+        let response = ProduceResponse {
+            node_endpoints,
+            ..self.take()
+        };
         if matches!(&self.entries[..], [only] if only.capacity() <= SPARE_ENTRIES_MAX) {
             self.waiting = 0;
             frontend.produces.spare = Some(self);
         }
-        let response = ProduceResponse {
-            topics,
-            node_endpoints,
-            ..ProduceResponse::default()
-        };
         frontend.respond(services, call, response);
     }
 }

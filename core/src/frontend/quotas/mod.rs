@@ -122,8 +122,13 @@ fn delay(
     let mut millis = i32::try_from(time.as_millis()).expect("at most THROTTLE_MAX");
     // The quota may have changed while the request waited.
     if millis > 0 && connections.has_quota(connection, quota, services.cluster.image()) {
-        let until = services.now.instant + time;
+        let (now, until) = (services.now.instant, services.now.instant + time);
+        // The throttle times of pipelined requests overlap.
+        let from = connections
+            .muted_until(connection)
+            .map_or(now, |it| it.max(now));
         connections.mute(connection, quota, until, services.outputs);
+        frontend.count_throttle(call, from, until);
     } else {
         millis = 0;
     }
@@ -152,9 +157,21 @@ pub(super) fn throttle_produce(
     let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::PRODUCE) else {
         return;
     };
+    if !is_from_broker(frontend, services, call, context) {
+        frontend.throttle(services, call, quota, bytes);
+    }
+}
+
+/// Returns whether a request that is not authorized yet comes from a broker's coordinators.
+pub(super) fn is_from_broker(
+    frontend: &Frontend,
+    services: &Services<'_>,
+    call: Call,
+    context: &RequestContext,
+) -> bool {
     let authorizer = frontend.authorizer.as_ref();
     let subject = || authorizer.and_then(|it| it.subject(&context.principal, call.client, true));
-    if has_broker_id(context)
+    has_broker_id(context)
         && may_replicate(
             services,
             &RequestContext {
@@ -162,10 +179,6 @@ pub(super) fn throttle_produce(
                 ..context.clone()
             },
         )
-    {
-        return;
-    }
-    frontend.throttle(services, call, quota, bytes);
 }
 
 impl Frontend {

@@ -1,7 +1,7 @@
 //! Runs the share fetches, and sends their responses.
 
 use crate::{
-    frontend::{Call, Frontend, Services, quotas},
+    frontend::{Call, Frontend, Services, TopicRef, quotas, usage::Flow},
     ids::TopicIdPartition,
     protocol::{FetchRecords, KafkaUuid, ResponseBody, encode_share_fetch_response},
     share::{ShareKey, StateOp},
@@ -57,6 +57,7 @@ impl Frontend {
             return self.respond(services, call, body);
         }
         let has_request_quota = self.amend(services, call, &mut body);
+        self.count_errors(services, call, &body);
         let ResponseBody::ShareFetch(response) = body else {
             unreachable!("an amendment keeps the API");
         };
@@ -68,6 +69,25 @@ impl Frontend {
                 len: records[at].iter().map(Part::len).sum(),
             })
         };
+        for topic in &response.responses {
+            for it in topic
+                .partitions
+                .iter()
+                .filter(|it| !it.acquired_records.is_empty())
+            {
+                let acquired = it.acquired_records.iter();
+                let count = acquired
+                    .map(|it| it.last_offset - it.first_offset + 1)
+                    .sum();
+                let size = (gap(topic.topic_id, it.partition_index).len, count);
+                if let Ok(slot) =
+                    services.slot(&TopicRef::Id(topic.topic_id.into()), it.partition_index)
+                {
+                    (self.usage.topics).count(services.partitions, slot, Flow::Consumed, size);
+                }
+            }
+        }
+
         match encode_share_fetch_response(call.version, call.correlation_id, &response, &gap) {
             Ok(frame) => {
                 if has_request_quota {

@@ -23,6 +23,7 @@ mod offsets;
 mod producer;
 mod refresh;
 mod request;
+mod retention;
 pub mod source;
 mod transactional;
 
@@ -51,6 +52,7 @@ pub use producer::{
     Producer, ProducerConfig, SendError, Sent,
 };
 pub use request::RequestError;
+pub use retention::Retained;
 pub use transactional::{
     GroupMetadata, TransactionConfig, TransactionError, TransactionEvent, TransactionalProducer,
 };

@@ -44,6 +44,7 @@ mod produce_response;
 mod reader;
 mod request;
 mod response;
+mod response_errors;
 mod small_array;
 // Not a stable interface: tests generate requests from it.
 pub mod schema;

@@ -13,7 +13,9 @@ pub mod login;
 pub mod messages;
 pub mod protocol;
 pub mod scram;
+mod validity;
 
+pub use self::validity::CertificateValidity;
 pub use self::{
     authenticated::Authenticated,
     client::{ClientStep, SaslClient},

@@ -3,6 +3,7 @@
 //! Every API, every metadata record type and the timers run on a small broker, and again on one that is large in one dimension. The
 //! [counted work](crate::work) of the longest turn must stay the same.
 
+mod audit;
 mod crowd;
 mod growing;
 mod records;

@@ -38,7 +38,12 @@ impl ClassicGroup {
         if self.in_join_phase() {
             return self.try_complete_join(step);
         }
-        step.rebalance_started(self.metadata.generation.saturating_add(1), reason, member);
+        step.rebalance_started(
+            self.metadata.generation.saturating_add(1),
+            reason,
+            member,
+            None,
+        );
         self.release_syncs(step, Err(ErrorCode::RebalanceInProgress));
         self.unsynced.clear();
         if !self.is_empty() {

@@ -74,7 +74,9 @@ impl ConsumerGroup {
             metadata_hash: self.metadata_hash(step.image),
         };
         step.write(Key::GroupEpoch, &self.group);
-        step.rebalance_started(self.group.epoch, reason, member);
+        let known = member.and_then(|id| self.roster.members.get(id));
+        let client = known.map(|it| (&*it.metadata.client_id, &*it.metadata.client_host));
+        step.rebalance_started(self.group.epoch, reason, member, client);
     }
 
     /// Hashes the ids and partition counts of the subscribed topics.

@@ -389,7 +389,9 @@ impl ShareGroup {
     fn bump_epoch(&mut self, step: &mut Step<'_>, reason: &'static str, member: Option<&str>) {
         self.epoch = self.epoch.saturating_add(1);
         step.write(Key::ShareEpoch, &ShareEpoch(self.epoch));
-        step.rebalance_started(self.epoch, reason, member);
+        let known = member.and_then(|id| self.members.get(id));
+        let client = known.map(|it| (&*it.metadata.client_id, &*it.metadata.client_host));
+        step.rebalance_started(self.epoch, reason, member, client);
     }
 
     /// Assigns the topics that have the same subscribers together.

@@ -27,7 +27,8 @@ fn rebalance_holds_requests_until_all_members_and_the_assignment_arrive() {
             group: "g".into(),
             epoch: 2,
             reason: "member joined",
-            member: Some(b.clone())
+            member: Some(b.clone()),
+            client: None,
         },
         Event::GroupAssigned {
             group: "g".into(),

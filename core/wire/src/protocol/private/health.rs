@@ -75,6 +75,10 @@ pub enum ConditionKind {
     KafkaFiles,
     /// The active controller rejects a node that is older than the previous release.
     ReleaseTooOld,
+    /// A certificate in a node's key store or trust store expires soon, or has expired.
+    CertificateExpiring,
+    /// A node's disk will be full within hours at the present rate.
+    DiskFilling,
 }
 
 impl ConditionKind {
@@ -107,6 +111,8 @@ impl ConditionKind {
         Self::ClockJumped,
         Self::KafkaFiles,
         Self::ReleaseTooOld,
+        Self::CertificateExpiring,
+        Self::DiskFilling,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -140,6 +146,8 @@ impl ConditionKind {
             Self::ClockJumped => "clock_jumped",
             Self::KafkaFiles => "kafka_files",
             Self::ReleaseTooOld => "release_too_old",
+            Self::CertificateExpiring => "certificate_expiring",
+            Self::DiskFilling => "disk_filling",
             Self::Unknown => "unknown",
         }
     }

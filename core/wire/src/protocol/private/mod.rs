@@ -21,6 +21,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod tiering;
+mod usage;
 
 use bytes::Bytes;
 use kacrab_protocol::RawTaggedField;
@@ -40,6 +41,7 @@ pub use self::{
     share::{JobPosition, LeaderEpochs},
     table::{Permission, request_permission},
     tiering::{ProducerState, RemoteLogChange, RemoteLogChanges, RemoteLogStatus},
+    usage::{ClientError, ClientName, ClientProblem, Ranked, Traffic, UsageQuery, UsageReport},
 };
 
 /// The name under which a message's `Debug` output shows its tagged payloads.

@@ -6,7 +6,8 @@ use self::Permission::{Api, ClusterAction, ClusterActionOrApi};
 use super::{
     BrokerHealth, CarriedBy, Carrier, HandoverRequests, HandoverSupport, JobPosition, LeaderEpochs,
     LeaderTime, LogReport, ProducerState, RegistryRequest, RegistryResponse, RelayedDefaults,
-    ReleaseQuery, ReleaseReport, RemoteLogChanges, RemoteLogStatus, ReplacedEpoch,
+    ReleaseQuery, ReleaseReport, RemoteLogChanges, RemoteLogStatus, ReplacedEpoch, UsageQuery,
+    UsageReport,
     balancing::{BalanceCommand, BalanceReport},
     health::HealthReport,
     linking::{
@@ -148,6 +149,10 @@ payloads! {
     RemoteLogStatus in DescribeLogDirs response_partition (m::describe_log_dirs_response::DescribeLogDirsPartition),
         21324, Api("Describe"), "28cdd211";
 
+    /// Requests a `UsageReport`
+    UsageQuery in DescribeLogDirs request (m::DescribeLogDirsRequestData), 21324, Api("Describe"), "0.5.0";
+    /// The broker's largest clients, topics and partitions, for `seedlog top`
+    UsageReport in DescribeLogDirs response (m::DescribeLogDirsResponseData), 21324, Api("Describe"), "0.5.0";
     /// The leader's latest epochs, which reveal truncated records
     LeaderEpochs in ReadShareGroupState request_partition (m::read_share_group_state_request::PartitionData),
         21324, Api("ClusterAction"), "f3a7a41";

@@ -106,6 +106,16 @@ pub(super) fn health(pinned: &mut Pinned) {
         &cluster,
         "00000001 00000003  00000004  00000001 00000005636c6f636b 0000000178",
     );
+    pinned.hex(21_324, &UsageQuery, "");
+    let usage = r#"{"now_ms":9,
+        "clients":{"named":[[CLIENT,TRAFFIC]],"other":TRAFFIC},
+        "topics":{"named":[["t",TRAFFIC]],"other":TRAFFIC},
+        "partitions":{"named":[[["t",0],TRAFFIC]],"other":TRAFFIC},
+        "problems":[[CLIENT,{"host":"127.0.0.1",
+            "error":{"api":"Produce","error":"INVALID_RECORD","topic":"t","message":"m","at_ms":8},"throttled_until_ms":7}]]}"#;
+    let traffic = r#"{"requests":1,"errors":2,"throttle_ms":3,"bytes_in":4,"bytes_out":5,"records_in":6,"records_out":7,"replication_bytes_out":8}"#;
+    let usage = usage.replace("CLIENT", r#"{"user":"u","client_id":"c"}"#);
+    pinned.json::<UsageReport>(21_324, &usage.replace("TRAFFIC", traffic));
     pinned.hex(21_326, &ReleaseQuery, "");
     pinned.json::<ReleaseReport>(
         21_326,
