@@ -11,7 +11,7 @@ use seedlog_commands::{
     acl, bench,
     bootstrap::{block_on, exit_status},
     broker_config, cluster, consume, dev, dump, format, group, import, interrupts, link, output,
-    produce, quota, recover, releases, replay, schema, start, topic, transaction, user, voter,
+    produce, quota, recover, releases, replay, schema, start, top, topic, transaction, user, voter,
 };
 use seedlog_commands::{dev::DevArgs, start::StartArgs};
 
@@ -59,6 +59,11 @@ enum Command {
     /// Show cluster status and feature levels, and finalize an upgrade
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    /// Show the busiest clients, topics and partitions, with errors, throttling, lag and disk use
+    ///
+    /// Refreshes until Ctrl-C. Without a terminal, or with --json, it prints one sample, and exits with status 1 if a broker is missing
+    /// from it. It needs Describe on the cluster.
+    Top(top::TopArgs),
     /// Create, list, describe, alter, trim, reassign and delete topics
     #[command(subcommand)]
     Topic(topic::TopicCommand),
@@ -197,6 +202,7 @@ fn execute(command: Command) -> ExitCode {
         Command::Import(args) => import::run(&args),
         Command::Replay(args) => replay::run(&args),
         Command::Schema(command) => exit_status(schema::run(&command)),
+        Command::Top(args) => exit_status(block_on(top::run(&args))),
         Command::Link(command) => exit_status(block_on(link::run(&command))),
         Command::Acl(command) => exit_status(block_on(acl::run(&command))),
         Command::User(command) => exit_status(block_on(user::run(&command))),

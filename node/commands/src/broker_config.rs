@@ -17,6 +17,7 @@ use super::{
     bootstrap::{Bootstrap, CommandError, unexpected},
     group_config,
     listing::{Listing, print_listing},
+    logger_config,
     output::{print, print_error},
     topic::setting,
 };
@@ -27,6 +28,7 @@ pub enum ConfigCommand {
     #[command(after_help = "Examples:
   seedlog config set min.insync.replicas=2
   seedlog config set --broker 1 --file keystore.properties
+  seedlog config set --loggers seedlog::request=debug
   seedlog config set --group workers share.auto.offset.reset=earliest")]
     Set {
         /// A broker or group config
@@ -70,6 +72,9 @@ pub struct Scope {
     /// A consumer group or share group, which need not exist yet
     #[arg(short, long, conflicts_with = "broker")]
     group: Option<String>,
+    /// The log levels of the running brokers, by logger; they last until a broker stops
+    #[arg(long, conflicts_with = "group")]
+    loggers: bool,
 }
 
 impl Scope {
@@ -140,6 +145,9 @@ async fn alter(
     if let Some(group) = &scope.group {
         return group_config::alter(bootstrap, group, changes).await;
     }
+    if scope.loggers {
+        return logger_config::alter(bootstrap, scope.broker, changes).await;
+    }
     // Brokers accept any name, which would hide a typo.
     for (name, _) in changes
         .iter()
@@ -171,6 +179,9 @@ async fn alter(
 async fn list(listing: &Listing, scope: &Scope, all: bool) -> Result<(), CommandError> {
     if let Some(group) = &scope.group {
         return group_config::list(listing, group, all).await;
+    }
+    if scope.loggers {
+        return logger_config::list(listing, scope.broker).await;
     }
     let resources = vec![scope.resource()];
     let response = listing

@@ -22,7 +22,9 @@ use serde_json::Value;
 use super::{
     balance,
     bootstrap::{Bootstrap, CommandError, block_on, exit_status, unexpected},
-    elections, features, json,
+    elections, features,
+    group::Queries,
+    json, may_stop,
     output::escaped,
     releases::Releases,
     session::Session,
@@ -39,6 +41,12 @@ pub enum ClusterCommand {
     #[command(after_help = "Example:
   seedlog cluster status --bootstrap-server 127.0.0.1:9092,127.0.0.1:9093")]
     Status(StatusArgs),
+    /// Name the topics that would halt if these nodes stopped now
+    ///
+    /// Exits with status 1 if a topic would halt, or the quorum would lose its majority. It sees only the topics that you may describe.
+    #[command(after_help = "Example:
+  seedlog cluster may-stop 3")]
+    MayStop(may_stop::MayStopArgs),
     /// Spread replicas and leaders evenly over the brokers
     ///
     /// The controller moves as few replicas as it can, throttled and rack-aware. Interrupting the command does not stop the moves.
@@ -70,7 +78,7 @@ pub struct StatusArgs {
     #[arg(long)]
     check: bool,
     /// Accept what is normal during a rolling restart: defaults that differ between brokers, a full memory budget, links that are
-    /// paused, behind or incomplete, ineffective DENY ACLs and hanging transactions
+    /// paused, behind or incomplete, ineffective DENY ACLs, hanging transactions, expiring certificates and filling disks
     #[arg(long)]
     rolling: bool,
     /// Print JSON
@@ -83,6 +91,7 @@ pub struct StatusArgs {
 pub fn run(command: &ClusterCommand) -> ExitCode {
     exit_status(match command {
         ClusterCommand::Status(args) => block_on(status(args)),
+        ClusterCommand::MayStop(args) => block_on(may_stop::run(args)),
         ClusterCommand::Rebalance(args) => block_on(balance::rebalance(args)),
         ClusterCommand::Decommission(args) => block_on(balance::decommission(args)),
         ClusterCommand::Features(args) => block_on(features::show(args)),
@@ -112,15 +121,28 @@ async fn status(args: &StatusArgs) -> Result<(), CommandError> {
     };
     let quorum = quorum(&mut session, args.bootstrap.effective_timeout_ms()).await;
     let releases = session.health().releases.as_ref().zip(quorum.as_ref().ok());
-    let report = Report {
+    let mut report = Report {
         releases: releases.map(|(report, quorum)| Releases::new(report, &brokers, quorum)),
         brokers,
         quorum: quorum.as_ref().ok(),
         health: session.health(),
         cluster,
         needed,
+        group_warnings: Vec::new(),
     };
     let problems = report.problems(args.rolling);
+
+    // A group is no fault of the cluster, so a check skips it. With a broker down, the lookups would delay what matters more.
+    let is_available = report.brokers.brokers.iter().all(|it| !it.is_fenced)
+        && report
+            .quorum
+            .is_some_and(|it| silent_voters(it).next().is_none())
+        && report
+            .partitions()
+            .all(|(.., problems)| problems.is_empty());
+    if is_available && !args.check {
+        report.group_warnings = group_warnings(&args.bootstrap).await;
+    }
     let written = head.and_then(|()| match args.json {
         true => json::print(report.document(&problems)),
         false => report.write(&mut io::stdout().lock()),
@@ -145,6 +167,7 @@ struct Report<'a> {
     releases: Option<Releases>,
     cluster: Cluster,
     needed: BTreeMap<TopicName, usize>,
+    group_warnings: Vec<String>,
 }
 
 impl Report<'_> {
@@ -161,6 +184,7 @@ impl Report<'_> {
         }
         write_partitions(out, &self.cluster, &self.needed)?;
         self.warnings(|_| true)
+            .chain(self.group_warnings.iter().map(escaped))
             .try_for_each(|warning| writeln!(out, "Warning: {warning}"))
     }
 
@@ -202,14 +226,7 @@ impl Report<'_> {
         let voters = self.quorum.map_or(0, |quorum| quorum.voters.len());
         problems.extend(self.warnings(|kind| fails_check(kind, is_rolling, voters)));
         if let Some(quorum) = self.quorum {
-            // The leader reports its clock as its own last fetch.
-            let fetched = |voter: &QuorumReplica| voter.last_fetch.map_or(0, Timestamp::as_millis);
-            let now = quorum.voters.iter().map(fetched).max().unwrap_or_default();
-            let silent = quorum
-                .voters
-                .iter()
-                .filter(|voter| now.saturating_sub(fetched(voter)) > VOTER_SILENCE_MS);
-            problems.extend(silent.map(|voter| format!("voter {} is unresponsive", voter.id)));
+            problems.extend(silent_voters(quorum).map(|id| format!("voter {id} is unresponsive")));
         } else {
             problems.push("the quorum does not respond".to_owned());
         }
@@ -239,6 +256,7 @@ impl Report<'_> {
             "cluster_id": self.brokers.cluster_id,
             "healthy": problems.is_empty(),
             "problems": problems,
+            "group_warnings": self.group_warnings,
             "brokers": self.brokers.brokers.iter().map(json::broker).collect::<Value>(),
             "quorum": self.quorum.map(json::quorum),
             "releases": self.releases.as_ref().map(Releases::document),
@@ -246,6 +264,49 @@ impl Report<'_> {
             "unhealthy_partitions": unhealthy.collect::<Value>(),
         })
     }
+}
+
+fn silent_voters(quorum: &QuorumStatus) -> impl Iterator<Item = NodeId> {
+    silent(quorum, &quorum.voters)
+}
+
+/// Returns those of the quorum's `replicas` that no longer fetch from its leader.
+pub(crate) fn silent(
+    quorum: &QuorumStatus,
+    replicas: &[QuorumReplica],
+) -> impl Iterator<Item = NodeId> {
+    // The leader reports its clock as its own last fetch.
+    let fetched = |voter: &QuorumReplica| voter.last_fetch.map_or(0, Timestamp::as_millis);
+    let now = quorum.voters.iter().map(fetched).max().unwrap_or_default();
+    let silent =
+        (replicas.iter()).filter(move |it| now.saturating_sub(fetched(it)) > VOTER_SILENCE_MS);
+    silent.map(|voter| voter.id)
+}
+
+/// Describes the groups that retention has overtaken, or soon will. No broker knows that, since two of them hold the offsets.
+async fn group_warnings(bootstrap: &Bootstrap) -> Vec<String> {
+    const NAMED_MAX: usize = 10;
+    let lags = match async { Queries::new(bootstrap)?.lags().await }.await {
+        Ok(lags) => lags.groups,
+        Err(error) => {
+            return vec![format!(
+                "cannot compare the groups with the retention: {error}"
+            )];
+        }
+    };
+
+    let late = Vec::from_iter(lags.into_iter().filter(|it| it.lost > 0 || it.expiring > 0));
+    let named = late.iter().take(NAMED_MAX).map(|it| match (&it.group, it.lost) {
+        (group, 0) => format!(
+            "{} records that group \"{group}\" has not read will soon expire; let it catch up, or raise retention.ms",
+            it.expiring
+        ),
+        (group, lost) => format!("{lost} records were deleted before group \"{group}\" read them; see `seedlog group describe`"),
+    });
+    let more = late.len().checked_sub(NAMED_MAX).filter(|more| *more > 0);
+    let more =
+        more.map(|more| format!("{more} more groups are behind the retention; see `seedlog top`"));
+    named.chain(more).collect()
 }
 
 const fn fails_check(kind: ConditionKind, is_rolling: bool, voters: usize) -> bool {
@@ -261,6 +322,8 @@ const fn fails_check(kind: ConditionKind, is_rolling: bool, voters: usize) -> bo
         | ConditionKind::LinkIncomplete
         | ConditionKind::BudgetFull
         | ConditionKind::DenyIneffective
+        | ConditionKind::CertificateExpiring
+        | ConditionKind::DiskFilling
         | ConditionKind::TransactionHanging => !is_rolling,
         // A rolling restart is how the lists of controllers are changed, but fewer than three voters do not survive it.
         ConditionKind::TooFewVoters => !is_rolling || voters < 3,
@@ -291,7 +354,7 @@ fn described<T>(what: &str, response: Result<T, ApiError>) -> Result<T, CommandE
 }
 
 /// Returns each topic's `min.insync.replicas`.
-async fn min_in_sync(
+pub(crate) async fn min_in_sync(
     session: &mut Session<'_>,
     cluster: &Cluster,
 ) -> Result<BTreeMap<TopicName, usize>, CommandError> {

@@ -1,23 +1,16 @@
 //! `seedlog config --group`.
 
-use seedlog_core::{
-    client::ConfigChange,
-    protocol::messages::{
-        DescribeConfigsRequestData, IncrementalAlterConfigsRequestData,
-        describe_configs_request::DescribeConfigsResource,
-        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-    },
-};
+use seedlog_core::client::ConfigChange;
 
 use super::{
     bootstrap::{Bootstrap, CommandError},
     listing::{Listing, print_listing},
     output::print,
-    session::{Session, check, wire},
+    raw_config::Resource,
+    session::Session,
 };
 
 const GROUP_RESOURCE: i8 = 32;
-const DELETE: i8 = 1;
 const GROUP_SOURCE: i8 = 8;
 
 pub(crate) async fn alter(
@@ -25,23 +18,8 @@ pub(crate) async fn alter(
     group: &str,
     changes: Vec<(String, ConfigChange)>,
 ) -> Result<(), CommandError> {
-    let configs = changes.into_iter().map(|(name, change)| {
-        let config = AlterableConfig::default().with_name(name.into());
-        match change {
-            ConfigChange::Set(value) => config.with_value(Some(value.into())),
-            _ => config.with_config_operation(DELETE).with_value(None),
-        }
-    });
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(GROUP_RESOURCE)
-        .with_resource_name(wire(group))
-        .with_configs(configs.collect());
-    let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
-    Session::new(bootstrap)?
-        .request(None, &request, |response| {
-            let mut results = response.responses.iter();
-            results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
-        })
+    resource(group)
+        .alter(&mut Session::new(bootstrap)?, changes)
         .await?;
     Ok(print(format_args!(
         "Altered the configs of group {group}."
@@ -49,19 +27,9 @@ pub(crate) async fn alter(
 }
 
 pub(crate) async fn list(listing: &Listing, group: &str, all: bool) -> Result<(), CommandError> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(GROUP_RESOURCE)
-        .with_resource_name(wire(group))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequestData::default().with_resources(vec![resource]);
-    let response = Session::new(&listing.bootstrap)?
-        .request(None, &request, |response| {
-            let mut results = response.results.iter();
-            results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
-        })
+    let configs = resource(group)
+        .describe(&mut Session::new(&listing.bootstrap)?)
         .await?;
-    let mut configs: Vec<_> = response.results.iter().flat_map(|it| &it.configs).collect();
-    configs.sort_by_key(|it| it.name.as_str());
     let rows = configs.into_iter().filter_map(|it| {
         let source = if it.config_source == GROUP_SOURCE {
             "group"
@@ -75,4 +43,12 @@ pub(crate) async fn list(listing: &Listing, group: &str, all: bool) -> Result<()
         ])
     });
     print_listing(listing, ["name", "source", "value"], rows)
+}
+
+fn resource(group: &str) -> Resource {
+    Resource {
+        resource_type: GROUP_RESOURCE,
+        name: group.to_owned(),
+        broker: None,
+    }
 }

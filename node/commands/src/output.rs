@@ -45,6 +45,14 @@ pub(crate) fn print_table<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> io::Result<()> {
+    table(header, rows).into_iter().try_for_each(print)
+}
+
+/// Returns the escaped lines of [`print_table`].
+pub(crate) fn table<const N: usize>(
+    header: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> Vec<String> {
     /// One very long name must not pad every row.
     const WIDTH_MAX: usize = 80;
     let cell = |text: String| {
@@ -60,14 +68,15 @@ pub(crate) fn print_table<const N: usize>(
         let widest = lines.iter().map(|line| line[column].chars().count()).max();
         widest.unwrap_or_default().min(WIDTH_MAX)
     });
-    lines.iter().try_for_each(|line| {
+    let lines = lines.iter().map(|line| {
         let cells: Vec<String> = line
             .iter()
             .zip(widths)
             .map(|(text, width)| format!("{text:width$}"))
             .collect();
-        print(cells.join("  ").trim_end())
-    })
+        cells.join("  ").trim_end().to_owned()
+    });
+    lines.collect()
 }
 
 /// Returns the table cell of a value that may be unknown.

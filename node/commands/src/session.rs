@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use seedlog_core::{
     client::{
-        Admin, AdminCall, AdminEvent, AdminResult, ApiError, ClientConfig, RawRequest, RequestError,
+        Admin, AdminCall, AdminEvent, AdminResult, ApiError, CallId, ClientConfig, RawRequest,
+        RequestError,
     },
     ids::NodeId,
     protocol::{ClientRequest, ErrorCode, KafkaString, health::HealthReport},
@@ -26,6 +27,9 @@ const TRANSIENT: [ErrorCode; 3] = [
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// Extra time for the client to report its own timeout.
 const GRACE_MS: u64 = 1_000;
+
+/// The timeout of a call includes its wait behind the others.
+const CONCURRENT_CALLS_MAX: usize = 100;
 
 pub fn wire(text: &str) -> KafkaString {
     text.to_owned().into()
@@ -123,11 +127,44 @@ impl<'a> Session<'a> {
         self.run(call, is_write).await
     }
 
+    /// Runs many calls that change nothing side by side, and returns their results in order.
+    pub(crate) async fn read_all(
+        &mut self,
+        calls: Vec<AdminCall>,
+    ) -> Result<Vec<Result<AdminResult, CommandError>>, CommandError> {
+        let mut results = Vec::with_capacity(calls.len());
+        for calls in calls.chunks(CONCURRENT_CALLS_MAX) {
+            let (admin, now) = self.driver.machine_now();
+            let ids = Vec::from_iter(calls.iter().map(|call| admin.call(now, call.clone())));
+
+            let mut events = Vec::new();
+            for _ in &ids {
+                events.push(self.complete(&ids).await?);
+            }
+            events.sort_by_key(|event| event.id);
+            let outcomes = events.into_iter().map(|it| self.outcome(it, false, false));
+            results.extend(outcomes.map(|it| Ok(it?.response)));
+        }
+        Ok(results)
+    }
+
     async fn run(&mut self, call: AdminCall, is_write: bool) -> Result<CallOutcome, CommandError> {
         let is_delete = matches!(call, AdminCall::DeleteGroup { .. });
+        let (admin, now) = self.driver.machine_now();
+        let id = admin.call(now, call);
+        let event = self.complete(&[id]).await?;
+        self.outcome(event, is_write, is_delete)
+    }
+
+    fn outcome(
+        &mut self,
+        event: AdminEvent,
+        is_write: bool,
+        is_delete: bool,
+    ) -> Result<CallOutcome, CommandError> {
         let AdminEvent {
             result, repeats, ..
-        } = self.complete(call).await?;
+        } = event;
 
         let is_in_doubt = is_write && repeats > 0;
         let response = match result {
@@ -157,10 +194,8 @@ impl<'a> Session<'a> {
         Ok(CallOutcome { response, repeats })
     }
 
-    async fn complete(&mut self, call: AdminCall) -> Result<AdminEvent, CommandError> {
-        let (admin, now) = self.driver.machine_now();
-        let id = admin.call(now, call);
-
+    /// Waits for the next of these calls to end.
+    async fn complete(&mut self, ids: &[CallId]) -> Result<AdminEvent, CommandError> {
         let limit_ms = self
             .bootstrap
             .effective_timeout_ms()
@@ -168,7 +203,7 @@ impl<'a> Session<'a> {
         let event = timeout(Duration::from_millis(limit_ms), async {
             loop {
                 match self.driver.next().await {
-                    DriverEvent::Event(event) if event.id == id => return Ok(event),
+                    DriverEvent::Event(event) if ids.contains(&event.id) => return Ok(event),
                     // The caller gave up on that call.
                     DriverEvent::Event(_) => {}
                     DriverEvent::CannotConnect { to, error } => {

@@ -1,13 +1,13 @@
 //! The TLS and token issuers of a node's listeners, and of its connections to other nodes.
 
-use std::{io, sync::Arc};
+use std::{collections::BTreeSet, io, sync::Arc};
 
 use rustls::{ServerConfig, ServerConnection, pki_types::CertificateDer};
 use seedlog_core::{
     broker::BrokerConfig,
     config::{OverrideMap, broker_keys},
     protocol::Listener,
-    security::{SecurityProtocol, listener_setting, uses_bearer_tokens},
+    security::{CertificateValidity, SecurityProtocol, listener_setting, uses_bearer_tokens},
 };
 pub use seedlog_net::tls::is_rejection;
 pub(crate) use seedlog_net::tls::{
@@ -197,6 +197,15 @@ impl NodeSecurity {
                 .listeners
                 .iter()
                 .any(|(protocol, _)| protocol.uses_tls())
+    }
+
+    /// Returns the distinct certificates in use, the first to expire first.
+    pub(crate) fn certificates(&self) -> Vec<CertificateValidity> {
+        let acceptors = self.listeners.iter().filter_map(|(_, it)| it.as_ref());
+        let connectors = self.to_brokers.iter().chain(&self.to_controllers);
+        let mut all = BTreeSet::from_iter(acceptors.flat_map(|it| it.config.certificates()));
+        all.extend(connectors.flat_map(Connector::certificates));
+        all.into_iter().collect()
     }
 
     /// Reads all stores again, and rebuilds the configurations whose sources changed. Blocks.

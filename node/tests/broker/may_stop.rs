@@ -6,6 +6,7 @@ use seedlog_test_support::{
     node::Node,
     paths::temp_dir,
     raw::Connection,
+    shell::{column, errors, run},
     status::{HTTP, Status},
 };
 
@@ -65,6 +66,20 @@ fn a_replica_may_stop_only_while_the_minimum_isr_stays() {
         expect(node, "", 200, &[]);
     }
     expect(&nodes[0], "?without=5", 503, &["such as strict-0"]);
+
+    // Their stop halts them all the same. Each of the two partitions of `single` is on another node.
+    let halting = nodes.iter().filter(|node| {
+        expect(node, "", 200, &["halts writes with acks=all: strict\n"]);
+        http(&node.site, "/may-stop").contains("halts reads and writes: single\n")
+    });
+    assert_eq!(halting.count(), 2);
+    let address = nodes[0].site.address().to_string();
+    let may_stop = |ids: &str| run(&address, &format!("cluster may-stop {ids}"), b"");
+    let output = may_stop("1");
+    assert_eq!(output.status.code(), Some(1));
+    assert!(column(&String::from_utf8_lossy(&output.stdout), "TOPIC").contains(&"strict"));
+    assert!(errors(&may_stop("1,2,3")).contains(QUORUM));
+    assert!(errors(&may_stop("6")).contains("no running node 6"));
 
     create(&nodes[0], "orders", 5, "4");
     let mut client = Connection::to(nodes[0].site.address());

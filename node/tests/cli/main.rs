@@ -21,6 +21,7 @@ mod lifecycle;
 mod link_cutovers;
 mod link_protection;
 mod linking;
+mod operator;
 mod saved_files;
 mod schema_cli;
 mod scripting;

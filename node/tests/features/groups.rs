@@ -9,11 +9,17 @@ fn group_resumes_after_the_last_printed_record_and_is_deleted() {
     let broker = filled(5);
     let line = "consume -t t -g g --from-beginning";
     assert_eq!(broker.ok(&format!("{line} -n 2"), b""), "1\n2\n");
+    let described = broker.ok("group describe", b"");
+    let age = format!(
+        "{:12}",
+        column(described.split_once('\n').unwrap().1, "LAG-SECONDS")[0]
+    );
     assert_eq!(
-        broker.ok("group describe", b""),
+        described,
         "Group: g  Type: classic  State: Empty  Assignor: -  Members: 0  Coordinator: 1\n\
-         TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  CONSUMER-ID  HOST  CLIENT-ID\n\
-         t      0          2               5               3    -            -     -\n"
+         TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  CONSUMER-ID  HOST  CLIENT-ID  LAG-SECONDS  LOST\n\
+         t      0          2               5               3    -            -     -          AGE 0\n"
+            .replace("AGE", &age)
     );
     assert_eq!(column(&broker.ok("group list --long", b""), "LAG"), ["3"]);
     assert_eq!(broker.ok(&format!("{line} -e"), b""), "3\n4\n5\n");

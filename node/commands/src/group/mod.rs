@@ -1,6 +1,7 @@
 //! `seedlog group`: list, describe, reset and delete consumer groups and share groups.
 
 mod describe;
+mod positions;
 mod queries;
 mod reset;
 mod share;
@@ -16,6 +17,7 @@ use seedlog_core::{
     protocol::ErrorCode,
 };
 
+pub(crate) use self::positions::{GroupLag, Lags};
 pub use self::queries::Queries;
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on},
@@ -31,7 +33,8 @@ pub enum GroupCommand {
     List(ListArgs),
     /// Show each group's state, and the committed offset, lag and owner of each partition
     ///
-    /// Lag is the partition's high watermark minus the committed offset. A share group has start offsets, and its lag counts the records
+    /// Lag is the partition's high watermark minus the committed offset. LAG-SECONDS is the age of the oldest unread record, and LOST
+    /// counts the offsets that were deleted before the group read them. A share group has start offsets, and its lag counts the records
     /// that are not complete. An unknown value is shown as `-`.
     Describe(describe::DescribeArgs),
     /// Change the committed offsets of a group that has no members
@@ -110,10 +113,11 @@ async fn list(args: &ListArgs) -> Result<bool, CommandError> {
         groups.keys().try_for_each(print)?;
         return Ok(true);
     }
-    let mut committed = Vec::new();
+    let names = Vec::from_iter(groups.keys().cloned());
+    let committed = queries.committed_of_all(&names).await?;
+    let committed: Vec<_> = committed.into_iter().collect::<Result<_, _>>()?;
     let mut share_lags = BTreeMap::new();
     for (group, listing) in &groups {
-        committed.push(queries.committed(group).await?);
         if listing.group_type == share::GROUP_TYPE {
             // The lag is unknown while share groups are disabled or their coordinators are down.
             let offsets = queries.share_offsets(group).await.unwrap_or_default();

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::{
-    client::{AdminCall, AdminResult, GroupDescription, GroupListing, OffsetSpec, RequestError},
+    client::{
+        AdminCall, AdminResult, GroupDescription, GroupListing, ListedOffset, OffsetSpec,
+        RequestError,
+    },
     ids::{Offset, TopicName, TopicPartition},
     protocol::ErrorCode,
 };
@@ -17,7 +20,7 @@ use crate::{
 pub(super) type Offsets = BTreeMap<TopicPartition, Offset>;
 
 pub struct Queries<'a> {
-    session: Session<'a>,
+    pub(super) session: Session<'a>,
 }
 
 impl<'a> Queries<'a> {
@@ -38,7 +41,32 @@ impl<'a> Queries<'a> {
         let request = AdminCall::DescribeGroup {
             group: group.to_owned(),
         };
-        let response = match self.session.call(request).await {
+        let response = self.session.call(request).await;
+        self.description(group, response).await
+    }
+
+    pub(super) async fn describe_all(
+        &mut self,
+        groups: &[String],
+    ) -> Result<Vec<Result<GroupDescription, CommandError>>, CommandError> {
+        let calls = (groups.iter().cloned()).map(|group| AdminCall::DescribeGroup { group });
+        let mut descriptions = Vec::new();
+        for (group, response) in groups
+            .iter()
+            .zip(self.session.read_all(calls.collect()).await?)
+        {
+            descriptions.push(self.description(group, response).await);
+        }
+        Ok(descriptions)
+    }
+
+    /// A group that is not found may be a share group.
+    async fn description(
+        &mut self,
+        group: &str,
+        response: Result<AdminResult, CommandError>,
+    ) -> Result<GroupDescription, CommandError> {
+        let response = match response {
             Err(error) if code(&error) == Some(ErrorCode::GroupIdNotFound) => {
                 let request = AdminCall::DescribeShareGroup {
                     group: group.to_owned(),
@@ -89,6 +117,19 @@ impl<'a> Queries<'a> {
         }
     }
 
+    pub(super) async fn committed_of_all(
+        &mut self,
+        groups: &[String],
+    ) -> Result<Vec<Result<Offsets, CommandError>>, CommandError> {
+        let calls = (groups.iter().cloned()).map(|group| AdminCall::FetchOffsets { group });
+        let results = self.session.read_all(calls.collect()).await?.into_iter();
+        let offsets = results.map(|result| match result? {
+            AdminResult::CommittedOffsets(offsets) => Ok(offsets),
+            _ => Err(unexpected()),
+        });
+        Ok(offsets.collect())
+    }
+
     pub(crate) async fn commit(
         &mut self,
         group: &str,
@@ -130,17 +171,27 @@ impl<'a> Queries<'a> {
         let online = partitions
             .iter()
             .filter(|partition| cluster.leader(partition).is_some());
-        let call = AdminCall::ListOffsets {
-            specs: online.map(|partition| (partition.clone(), spec)).collect(),
-        };
-        let AdminResult::Offsets(listed) = self.session.call(call).await? else {
-            return Err(unexpected());
-        };
-        let found = listed
-            .into_iter()
-            .filter(|(_, listed)| !listed.error.is_error());
+        let specs = online.map(|partition| (partition.clone(), spec)).collect();
+        let found = self.list_offsets(specs).await?.into_iter();
         Ok(found
             .map(|(partition, listed)| (partition, listed.offset))
             .collect())
+    }
+
+    /// Omits the partitions that fail. All must have a leader.
+    pub(super) async fn list_offsets(
+        &mut self,
+        specs: BTreeMap<TopicPartition, OffsetSpec>,
+    ) -> Result<BTreeMap<TopicPartition, ListedOffset>, CommandError> {
+        if specs.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let AdminResult::Offsets(mut listed) =
+            self.session.call(AdminCall::ListOffsets { specs }).await?
+        else {
+            return Err(unexpected());
+        };
+        listed.retain(|_, it| !it.error.is_error());
+        Ok(listed)
     }
 }

@@ -6,10 +6,13 @@ use std::{
 };
 
 use rustls::{ClientConfig, ClientConnection, pki_types::ServerName};
-use seedlog_wire::{properties::OverrideMap, security::listener_setting};
+use seedlog_wire::{
+    properties::OverrideMap,
+    security::{CertificateValidity, listener_setting},
+};
 use tokio::net::TcpStream;
 
-use super::{Tls, TrustWatch, configs, peers::ReloadedTrust, rejection, stores::Sources};
+use super::{Tls, TrustWatch, configs, expiry, peers::ReloadedTrust, rejection, stores::Sources};
 
 /// Log filters and JSON logs use the paths `seedlog::…`.
 const LOG_TARGET: &str = "seedlog::tls::contexts";
@@ -22,6 +25,8 @@ pub struct Reloading<T> {
     build: fn(&Sources) -> Result<T, String>,
     current: Mutex<Arc<T>>,
     trust: ReloadedTrust,
+    /// Those of `current`; none for a client that is no node.
+    certificates: Mutex<Vec<CertificateValidity>>,
     /// The input of the last attempt, so that a failure is logged once.
     attempted: Mutex<Result<Sources, String>>,
 }
@@ -50,6 +55,10 @@ impl<T> Reloading<T> {
             build,
             current: Mutex::new(Arc::new(build(&sources)?)),
             trust: ReloadedTrust::default(),
+            certificates: Mutex::new(match listener {
+                "" => Vec::new(),
+                _ => expiry::certificates(&sources),
+            }),
             attempted: Mutex::new(Ok(sources)),
         })
     }
@@ -60,6 +69,11 @@ impl<T> Reloading<T> {
 
     pub fn current(&self) -> Arc<T> {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub fn certificates(&self) -> Vec<CertificateValidity> {
+        let certificates = self.certificates.lock();
+        certificates.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Call this before [`Self::current`], so that no reload falls between the two unnoticed.
@@ -88,6 +102,9 @@ impl<T> Reloading<T> {
                 *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
                 let trust = sources.as_ref().ok().and_then(|it| it.trust().ok()?);
                 self.trust.replace(trust);
+                let certificates = sources.as_ref().map(expiry::certificates);
+                *(self.certificates.lock()).unwrap_or_else(PoisonError::into_inner) =
+                    certificates.unwrap_or_default();
                 tracing::info!(target: LOG_TARGET, listener, side, "reloaded TLS certificates");
             }
             Err(error) => tracing::error!(
@@ -142,6 +159,10 @@ impl Connector {
 
     pub(crate) fn current(&self) -> Arc<ClientConfig> {
         self.0.current()
+    }
+
+    pub fn certificates(&self) -> Vec<CertificateValidity> {
+        self.0.certificates()
     }
 
     pub fn reload(&self, dynamic: &OverrideMap) {

@@ -4,6 +4,7 @@ mod algorithms;
 mod chain;
 mod configs;
 mod contexts;
+mod expiry;
 mod handshakes;
 mod jks;
 mod key_choice;

@@ -128,6 +128,10 @@ impl Sources {
 
     /// Returns the trusted certificates, if they are configured.
     pub(super) fn trust(&self) -> Result<Option<Trust>, String> {
+        self.trusted()?.map(Trust::new).transpose()
+    }
+
+    pub(super) fn trusted(&self) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
         let trusted = match (
             self.open("truststore", Pkcs12ImportPolicy::Raw)?,
             self.get("ssl.truststore.certificates"),
@@ -143,7 +147,7 @@ impl Sources {
                 );
             }
         };
-        Trust::new(trusted).map(Some)
+        Ok(Some(trusted))
     }
 
     /// Like Java, does not trust the issuers in a private key's chain. A file of certificates alone is trusted whole.

@@ -1,14 +1,20 @@
 //! Writes the broker's events as structured log lines to standard error.
 
+mod audit;
 mod escape;
+mod levels;
 mod maintenance;
 mod metadata;
 mod setup;
 
 use seedlog_core::{event::Event, ids::NodeId};
 
-pub(crate) use self::setup::without_crate_suffix;
 pub use self::setup::{end_on_panic, start};
+pub(crate) use self::{
+    audit::{AuditLine, summarize_denials},
+    levels::{initial_levels, set_levels},
+    setup::without_crate_suffix,
+};
 pub use self::{
     escape::{escaped, is_unprintable},
     setup::start_with_clock,
@@ -210,7 +216,19 @@ pub fn log(event: &Event) {
             epoch,
             reason,
             member,
-        } => tracing::info!(group, epoch, reason, member, "group rebalance started"),
+            client,
+        } => {
+            let (client_id, host) = client.as_ref().map(|(id, host)| (id, host)).unzip();
+            tracing::info!(
+                group,
+                epoch,
+                reason,
+                member,
+                client_id,
+                host,
+                "group rebalance started"
+            )
+        }
         Event::GroupAssigned {
             group,
             epoch,
@@ -385,6 +403,11 @@ pub fn log(event: &Event) {
         Event::CleanShutdown { found: false } => {
             tracing::info!("wrote clean-shutdown marker")
         }
+        Event::Audited(entry) => audit::log_entry(entry),
+        Event::WriteRejected(write) => audit::log_rejection(write),
+        Event::RequestReceived(request) => audit::log_request(request),
+        // The audit log has the change.
+        Event::LogLevelsChanged(_) => {}
         Event::Fatal { message } => tracing::error!("fatal error: {message}"),
         other => tracing::info!(?other, "event"),
     }

@@ -4,12 +4,13 @@ use std::io::IsTerminal;
 
 use tracing_subscriber::{
     EnvFilter,
-    filter::LevelFilter,
     fmt::{
         format::Writer,
         time::{FormatTime, SystemTime},
     },
 };
+
+use super::levels;
 
 /// Makes a panic abort the process. A broker with a dead task would stay up without serving, and would never be restarted.
 pub fn end_on_panic() {
@@ -31,26 +32,36 @@ pub fn start() {
 
 /// Like [`start`], with a function that writes each line's time.
 pub fn start_with_clock(clock: fn(&mut Writer<'_>) -> std::fmt::Result) {
-    let filter = EnvFilter::builder()
-        .with_env_var("SEEDLOG_LOG")
-        .with_default_directive(LevelFilter::INFO.into())
-        .from_env_lossy();
+    let filter = levels::from_environment();
+    let initial = levels::by_logger(&filter);
+
     // Drop a line that cannot be written, as on a full disk: reporting the error would panic.
     let logs = tracing_subscriber::fmt()
         .with_timer(clock)
-        .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .log_internal_errors(false);
+
+    // The two formats have different types.
+    macro_rules! reloadable {
+        ($logs:expr) => {{
+            let logs = $logs.with_env_filter(filter).with_filter_reloading();
+            let handle = logs.reload_handle();
+            let reload = Box::new(move |filter: EnvFilter| drop(handle.reload(filter)));
+            (logs.into(), reload)
+        }};
+    }
     let as_json = std::env::var_os("SEEDLOG_LOG_FORMAT").is_some_and(|format| format == "json");
-    // Not `try_init`, which may forward the `log` crate: the HTTP client traces signed URLs there.
-    let dispatch = if as_json {
-        logs.json().flatten_event(true).into()
+    let (dispatch, reload): (_, Box<dyn Fn(EnvFilter) + Send + Sync>) = if as_json {
+        reloadable!(logs.json().flatten_event(true))
     } else {
         let colours = std::io::stderr().is_terminal();
-        logs.with_ansi(colours).with_target(false).into()
+        reloadable!(logs.with_ansi(colours).with_target(false))
     };
-    if let Err(error) = tracing::dispatcher::set_global_default(dispatch) {
-        eprintln!("seedlog: logging is already initialised: {error}");
+
+    // Not `try_init`, which may forward the `log` crate: the HTTP client traces signed URLs there.
+    match tracing::dispatcher::set_global_default(dispatch) {
+        Ok(()) => levels::enable_changes(initial, reload),
+        Err(error) => eprintln!("seedlog: logging is already initialised: {error}"),
     }
 }
 

@@ -31,6 +31,7 @@ pub(super) enum Kind {
     ConnectionClosed,
     RequestDenied,
     AuthenticationFailed,
+    WriteRejected,
 }
 
 impl Kind {
@@ -50,6 +51,7 @@ impl Kind {
         "connection_closed",
         "request_denied",
         "authentication_failed",
+        "write_rejected",
     ];
 }
 
@@ -74,6 +76,7 @@ pub(super) fn kind(event: &Event) -> Option<Kind> {
         Event::GroupWarning { .. } => Kind::GroupWarning,
         Event::ConnectionRefused { .. } => Kind::ConnectionClosed,
         Event::RequestDenied { .. } => Kind::RequestDenied,
+        Event::WriteRejected(_) => Kind::WriteRejected,
         Event::AuthenticationFailed { .. } | Event::PeerLoginFailed { .. } => {
             Kind::AuthenticationFailed
         }

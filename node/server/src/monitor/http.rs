@@ -257,6 +257,7 @@ impl Server {
         if view == View::Names {
             lags.fetch_high_watermarks(&snapshot.status, &self.security)
                 .await;
+            lags.fetch_retained(&snapshot.status, &self.security).await;
         }
         let scrape = Scrape {
             view,
@@ -300,7 +301,8 @@ async fn may_stop(snapshot: &Snapshot, view: View, query: &str) -> Response<Stri
         Some(objection) => (StatusCode::SERVICE_UNAVAILABLE, objection),
         None => (StatusCode::OK, "may stop".to_owned()),
     };
-    plain(code, &format!("{verdict}\nbrokers: {}", check.brokers()))
+    let (brokers, halts) = (check.brokers(), check.halts(view));
+    plain(code, &format!("{verdict}\nbrokers: {brokers}{halts}"))
 }
 
 fn denied(denial: &Denial) -> Response<String> {

@@ -4,17 +4,24 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use seedlog_core::{
     broker::Status,
-    client::{Address, Admin, AdminCall, AdminResult, ClientConfig, ClientMachine, OffsetSpec},
+    client::{
+        Address, Admin, AdminCall, AdminResult, ClientConfig, ClientMachine, OffsetSpec, Retained,
+    },
     controller::image::NO_LEADER,
     ids::{NodeId, Offset, TopicPartition},
     replication::PartitionState,
 };
 
-use crate::client::{ClientSecurity, Driver, DriverEvent};
+use crate::{
+    Clock,
+    client::{ClientSecurity, Driver, DriverEvent},
+};
 
 /// An unresponsive broker delays a scrape by this much.
 const TIMEOUT_MS: u64 = 2_000;
 const REMOTE_GROUPS_MAX: usize = 200;
+
+type Specs = BTreeMap<TopicPartition, OffsetSpec>;
 
 #[derive(Debug)]
 pub(super) struct Group {
@@ -41,6 +48,7 @@ pub(super) struct Lags {
     /// Whether these are all groups of the cluster.
     pub(super) is_complete: bool,
     high_watermarks: BTreeMap<TopicPartition, Offset>,
+    pub(super) retained: BTreeMap<TopicPartition, Retained>,
 }
 
 impl Lags {
@@ -61,6 +69,7 @@ impl Lags {
             .filter(|replica| replica.is_in_sync && replica.state == PartitionState::Open);
         Self {
             groups: groups.collect(),
+            retained: BTreeMap::new(),
             is_complete: status.groups_omitted == 0
                 && status.groups.iter().all(|group| !group.is_share)
                 && status
@@ -139,51 +148,89 @@ impl Lags {
         }
     }
 
-    /// Adds the missing high watermarks. Each leader gets its own call, so that one that is down does not hide the others.
+    /// Adds the missing high watermarks.
     pub(super) async fn fetch_high_watermarks(
         &mut self,
         status: &Status,
         security: &ClientSecurity,
     ) {
-        let mut by_leader: BTreeMap<NodeId, BTreeMap<TopicPartition, OffsetSpec>> = BTreeMap::new();
         let committed = self
             .groups
             .values()
             .flat_map(|group| &group.offsets)
             .map(|(partition, _)| partition);
-        for partition in committed.chain(status.shares.partitions.iter().map(|it| &it.partition)) {
-            if !self.high_watermarks.contains_key(partition)
-                && let Some(leader) = leader(status, partition)
-            {
-                by_leader
-                    .entry(leader)
-                    .or_default()
-                    .insert(partition.clone(), OffsetSpec::Latest);
-            }
-        }
-        let calls = by_leader.len();
-        let Some(config) = client_config(status).filter(|_| calls > 0) else {
-            return;
-        };
-        let mut driver = Driver::with_security(
-            Admin::new(config, TIMEOUT_MS),
-            ClientConfig::CONTROL_BYTES_MAX,
-            security,
-        );
-        for specs in by_leader.into_values() {
-            let (admin, now) = driver.machine_now();
-            admin.call(now, AdminCall::ListOffsets { specs });
-        }
-        for _ in 0..calls {
-            if let Ok(AdminResult::Offsets(offsets)) = next(&mut driver).await.result {
-                let found = offsets
-                    .into_iter()
-                    .filter(|(_, listed)| !listed.error.is_error());
-                self.high_watermarks
-                    .extend(found.map(|(partition, listed)| (partition, listed.offset)));
+        let missing = committed
+            .chain(status.shares.partitions.iter().map(|it| &it.partition))
+            .filter(|partition| !self.high_watermarks.contains_key(partition));
+        let specs = missing.map(|it| (it.clone(), OffsetSpec::Latest)).collect();
+        let [found] = list_offsets(status, security, [specs]).await;
+        self.high_watermarks.extend(found);
+    }
+
+    /// Finds what is retained of the partitions in which a group lags. The high watermarks must be known.
+    pub(super) async fn fetch_retained(&mut self, status: &Status, security: &ClientSecurity) {
+        let committed = self.groups.values().flat_map(|group| &group.offsets);
+        let lagging =
+            committed.filter(|(partition, offset)| self.lag(partition, *offset) > Some(0));
+        let starts = Specs::from_iter(lagging.map(|(it, _)| (it.clone(), OffsetSpec::Earliest)));
+        let now = Clock::start().now().wall;
+        let fresh = Specs::from_iter(starts.keys().filter_map(|partition| {
+            let time = Retained::expiring_before(now, *status.retention_ms.get(&partition.topic)?);
+            Some((partition.clone(), OffsetSpec::AtOrAfter(time)))
+        }));
+
+        let [starts, fresh] = list_offsets(status, security, [starts, fresh]).await;
+        for (partition, start) in starts {
+            if let Some(&end) = self.high_watermarks.get(&partition) {
+                let retained = Retained::new(start..end, fresh.get(&partition).copied());
+                self.retained.insert(partition, retained);
             }
         }
     }
+}
+
+/// Runs several rounds of lookups at once. Each leader gets its own calls, so that one that is down does not hide the others.
+async fn list_offsets<const N: usize>(
+    status: &Status,
+    security: &ClientSecurity,
+    rounds: [Specs; N],
+) -> [BTreeMap<TopicPartition, Offset>; N] {
+    let mut by_leader = BTreeMap::<(usize, NodeId), Specs>::new();
+    for (round, specs) in rounds.into_iter().enumerate() {
+        for (partition, spec) in specs {
+            if let Some(leader) = leader(status, &partition) {
+                by_leader
+                    .entry((round, leader))
+                    .or_default()
+                    .insert(partition, spec);
+            }
+        }
+    }
+    let mut found = std::array::from_fn(|_| BTreeMap::new());
+    let Some(config) = client_config(status).filter(|_| !by_leader.is_empty()) else {
+        return found;
+    };
+
+    let mut driver = Driver::with_security(
+        Admin::new(config, TIMEOUT_MS),
+        ClientConfig::CONTROL_BYTES_MAX,
+        security,
+    );
+    let mut calls = BTreeMap::new();
+    for ((round, _), specs) in by_leader {
+        let (admin, now) = driver.machine_now();
+        calls.insert(admin.call(now, AdminCall::ListOffsets { specs }), round);
+    }
+
+    for _ in 0..calls.len() {
+        let completion = next(&mut driver).await;
+        if let Ok(AdminResult::Offsets(offsets)) = completion.result {
+            let offsets = offsets.into_iter().filter(|(_, it)| !it.error.is_error());
+            found[calls[&completion.id]]
+                .extend(offsets.map(|(partition, it)| (partition, it.offset)));
+        }
+    }
+    found
 }
 
 fn leader(status: &Status, partition: &TopicPartition) -> Option<NodeId> {

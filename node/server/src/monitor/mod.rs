@@ -26,13 +26,13 @@ use seedlog_core::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-pub(crate) use self::access::Policy;
-pub use self::event_log::expect_outage;
 use self::{
     access::Gate,
     event_log::EventLog,
     meters::{Meters, Recorder},
 };
+pub(crate) use self::{access::Policy, exposition::cpu_time};
+pub use self::{event_log::expect_outage, stop_check::Halt};
 use crate::{
     client::ClientSecurity,
     files::Space,
@@ -70,6 +70,7 @@ pub(crate) struct Snapshot {
     pub(crate) connections: usize,
     pub(crate) usage: Vec<LimitUsage>,
     pub(crate) longest_turn: Duration,
+    pub(crate) event_loop_cpu: Duration,
     pub(crate) volume: Option<Space>,
 }
 
@@ -99,6 +100,9 @@ impl Monitor {
     }
 
     pub(crate) fn on_event(&mut self, now: Instant, event: &Event) {
+        if let Event::LogLevelsChanged(levels) = event {
+            crate::logging::set_levels(levels);
+        }
         let kind = event_log::kind(event);
         if let (Some(recorder), Some(kind)) = (&self.recorder, kind) {
             recorder.on_event(kind);
@@ -119,6 +123,7 @@ impl Monitor {
     pub(crate) fn tick(&mut self, now: Instant, is_open: impl Fn(ConnectionId) -> bool) {
         if let Some(log) = &mut self.log {
             log.summarize(now);
+            crate::logging::summarize_denials();
         }
         if let Some(recorder) = &mut self.recorder {
             recorder.tick(now, is_open);

@@ -2,7 +2,7 @@
 //!
 //! A stop must wait only if waiting can help. A quorum of two voters, or a partition with one replica, never survives it.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use seedlog_core::{broker::Status, controller::image::PartitionImage, ids::NodeId};
 use tokio::{task::JoinSet, time::timeout};
@@ -12,6 +12,31 @@ use crate::resolver;
 
 /// An address that has vanished refuses no connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a partition can no longer do after a stop, from bad to worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Halt {
+    Writes,
+    Everything,
+}
+
+impl Halt {
+    /// `staying` in-sync replicas are left, and a write with `acks=all` needs `min_isr`.
+    pub const fn of(staying: usize, min_isr: usize) -> Option<Self> {
+        match staying {
+            0 => Some(Self::Everything),
+            _ if staying < min_isr => Some(Self::Writes),
+            _ => None,
+        }
+    }
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Writes => "writes with acks=all",
+            Self::Everything => "reads and writes",
+        }
+    }
+}
 
 /// The cluster without this node.
 pub(super) struct StopCheck<'a> {
@@ -55,6 +80,28 @@ impl<'a> StopCheck<'a> {
         }
         self.quorum_objection()
             .or_else(|| self.partition_objection(view))
+    }
+
+    /// Returns a further line for each way in which the stop halts topics, whether or not waiting can help.
+    pub(super) fn halts(&self, view: View) -> String {
+        let mut topics = BTreeMap::<Halt, Vec<&str>>::new();
+        for (topic, min_isr) in &self.status.topics {
+            let own =
+                (topic.partitions().iter()).filter(|it| it.isr.contains(&self.status.node_id));
+            let halts = own.filter_map(|it| {
+                let replicas = it.replicas.len().saturating_sub(it.adding_replicas.len());
+                Halt::of(self.count_staying(&it.isr), replicas.min(*min_isr))
+            });
+            if let Some(worst) = halts.max() {
+                topics.entry(worst).or_default().push(topic.name().as_str());
+            }
+        }
+
+        let lines = topics.into_iter().rev().map(|(halt, topics)| match view {
+            View::Names => format!("\nhalts {}: {}", halt.name(), topics.join(",")),
+            View::Figures => format!("\nhalts {}: {} topic(s)", halt.name(), topics.len()),
+        });
+        lines.collect()
     }
 
     /// Returns the registered brokers.

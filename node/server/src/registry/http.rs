@@ -20,6 +20,7 @@ use tokio::{sync::Semaphore, time::timeout};
 use super::{
     Result, Security,
     access::{Caller, Guard},
+    audit::Audit,
     broker_handle::{BrokerHandle, Workers},
     failure,
     host::NodeHost,
@@ -155,7 +156,11 @@ impl Server {
             query: query.into_owned().collect(),
             body,
         };
+        let audit = Audit::of(caller, head, &request);
         let result = self.api.handle(&NodeHost::new(self, caller), request).await;
+        if let Some(audit) = audit {
+            audit.finish(&result);
+        }
         if let Err(error) = &result
             && error.is(Code::Denied)
         {
@@ -243,7 +248,7 @@ fn essence(media_type: &str) -> String {
         .to_ascii_lowercase()
 }
 
-fn field<'a>(head: &'a Parts, name: &HeaderName) -> &'a str {
+pub(super) fn field<'a>(head: &'a Parts, name: &HeaderName) -> &'a str {
     head.headers
         .get(name)
         .and_then(|it| it.to_str().ok())

@@ -8,6 +8,7 @@
 //! | `broker_handle` | the channel to the event loop, and the workers |
 
 mod access;
+mod audit;
 mod broker_handle;
 mod host;
 mod http;

@@ -2,10 +2,11 @@
 
 use std::{cell::RefCell, rc::Rc};
 
+use rustix::time::ClockId;
 use seedlog_core::broker::{Call, LimitUsage, mirroring};
 
 use super::{Shard, schemas, tasks::spawn};
-use crate::monitor::{Query, Snapshot};
+use crate::monitor::{Query, Snapshot, cpu_time};
 
 /// Responds to the HTTP thread, if there is one.
 pub(super) async fn serve_queries(shard: Rc<RefCell<Shard>>) {
@@ -45,6 +46,9 @@ impl Shard {
     pub(super) fn start_monitoring(&mut self) {
         if let Some(recorder) = &self.monitor.recorder {
             self.files.time_fsyncs(recorder.fsyncs());
+        }
+        if let Some(levels) = crate::logging::initial_levels() {
+            self.machine.call(self.now, Call::LogLevels(levels));
         }
         self.tick_monitoring();
     }
@@ -97,6 +101,7 @@ impl Shard {
             connections: self.connections.len(),
             usage: self.limit_usage(),
             longest_turn: self.monitor.recorder.as_ref()?.longest_turn(),
+            event_loop_cpu: cpu_time(ClockId::ThreadCPUTime),
             volume: self.files.volume(),
         })
     }

@@ -77,9 +77,19 @@ pub(super) async fn handshake(
 }
 
 pub(super) async fn reload_certificates(shard: Rc<RefCell<Shard>>) {
+    let mut reported = Vec::new();
     while shard.borrow().security.uses_tls() {
-        sleep(RELOAD_INTERVAL).await;
         let security = shard.borrow().security.clone();
+        let certificates = security.certificates();
+        if certificates != reported {
+            reported.clone_from(&certificates);
+            let shard = &mut *shard.borrow_mut();
+            shard
+                .machine
+                .call(shard.now, Call::Certificates(certificates));
+        }
+
+        sleep(RELOAD_INTERVAL).await;
         let dynamic = shard.borrow().machine.dynamic_tls_settings();
         match spawn_blocking(move || security.reload(&dynamic)).await {
             Ok(true) => drop_untrusted(&shard).await,

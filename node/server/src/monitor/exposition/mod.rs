@@ -1,7 +1,9 @@
 //! The body of `/metrics`.
 
 mod links;
+mod process;
 mod remote;
+mod usage;
 
 use std::{fmt, sync::Arc};
 
@@ -19,6 +21,7 @@ use seedlog_core::{
     replication::PartitionState,
 };
 
+pub(crate) use self::process::cpu_time;
 use super::{
     Snapshot,
     access::View,
@@ -40,8 +43,10 @@ pub(super) struct Scrape {
 
 impl Scrape {
     pub(super) fn render(self) -> String {
-        let mut registry = Registry::with_prefix("seedlog");
-        registry.register_collector(Box::new(self));
+        let mut registry = Registry::default();
+        (registry.sub_registry_with_prefix("seedlog")).register_collector(Box::new(self));
+        (registry.sub_registry_with_prefix("process"))
+            .register_collector(Box::new(process::Process));
         let mut body = String::new();
         text::encode(&mut body, &registry).expect("a string accepts all writes");
         body
@@ -53,6 +58,8 @@ impl Collector for Scrape {
         let (mut out, status) = (Writer(encoder), &self.snapshot.status);
         out.node(&self.snapshot)?;
         out.meters(&self.meters)?;
+        out.errors(status)?;
+        out.forecasts(status)?;
         out.cluster(status)?;
         out.quorum(status)?;
         out.replicas(status)?;
@@ -73,7 +80,9 @@ impl Collector for Scrape {
         out.logs(status)?;
         out.remote_logs(status)?;
         out.links(&self.snapshot.links)?;
+        out.usage(&status.usage)?;
         out.groups(status, &self.lags)?;
+        out.group_losses(status, &self.lags)?;
         out.share_groups(&status.shares, &self.lags)
     }
 }
@@ -134,6 +143,12 @@ impl Writer<'_> {
             "event_loop_longest_turn_seconds",
             "The longest event loop turn of the last one to two minutes",
             &longest,
+        )?;
+        let cpu = ConstCounter::new(snapshot.event_loop_cpu.as_secs_f64());
+        self.single(
+            "event_loop_cpu_seconds",
+            "CPU time of the event loop's thread",
+            &cpu,
         )?;
         self.gauge(
             "disk_stalled",
