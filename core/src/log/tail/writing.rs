@@ -24,6 +24,9 @@ const CACHED_AFTER_READ_MS: u64 = 5_000;
 /// A smaller write costs less through the page cache.
 const UNCACHED_BYTES_MIN: usize = 64 << 10;
 
+/// The least that is written before an fsync asks for it.
+const AHEAD_BYTES_MIN: usize = 64 << 10;
+
 /// A segment that the journal holds may fail this many writes, a second apart. It blocks the checkpoints that other logs wait for.
 const FAILED_WRITES_MAX: u32 = 60;
 
@@ -191,6 +194,27 @@ impl Log {
         // Appends stay refused until the write has succeeded.
         if retry_at.is_some() && tail.writer.in_flight.is_some() {
             tail.writer.retry_at = retry_at;
+        }
+    }
+
+    /// Starts the write that the next fsync will need while the last one runs, unless it would be direct or small.
+    #[inline]
+    pub(crate) fn write_ahead(&mut self, storage: &mut StorageQueue, now: Instant) {
+        let tail = self.tail();
+        if tail.bytes < AHEAD_BYTES_MIN
+            || tail.policy.bypasses_cache
+            || tail.writer.in_flight.is_some()
+        {
+            return;
+        }
+        let mut unwritten = tail.batches_in(self.written_end()..self.readable_end());
+        let first = unwritten.next().map(|it| it.span);
+        let last = unwritten.next_back().map(|it| it.span).or(first);
+        let bytes = first.zip(last).map_or(0, |(first, last)| {
+            (last.position + last.size).saturating_sub(first.position)
+        });
+        if bytes as usize >= AHEAD_BYTES_MIN && self.journal_entry().is_none() {
+            self.write_tail(storage, now);
         }
     }
 

@@ -414,6 +414,7 @@ impl Partition {
             LogEvent::Opened { .. } => self.on_opened(log, effects),
             LogEvent::Readable { .. } => {
                 self.handover.on_written();
+                self.log.write_ahead(log.storage, log.now.instant);
                 // A follower fetches again only once the whole response is stored, so a partial fsync gains nothing.
                 let is_part = self.following().is_some() && self.is_writing();
                 effects.dirty |= self.settings.flush_policy == FlushPolicy::Durable && !is_part;
