@@ -10,11 +10,11 @@ use crate::protocol::{
 /// Who has sent a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requester {
-    /// As `User:alice`. For a forwarded request it is the original client, as are the next two fields.
+    /// As `User:alice`. For a forwarded request it is the original client.
     pub principal: String,
     /// Its address.
     pub host: IpAddr,
-    /// Its `client.id`.
+    /// Its `client.id`, which a Seedlog broker does not forward.
     pub client_id: String,
     /// The address of the broker that has forwarded the request.
     pub forwarded_by: Option<IpAddr>,

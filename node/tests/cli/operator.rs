@@ -169,6 +169,10 @@ fn audit_log_has_every_change_and_no_secret() {
         .unwrap();
     side.ok("config set --broker 1 plugin.token=hunter2 log.retention.bytes=123456789");
     side.ok("acl add alice -t kept --operation read");
+    side.ok("acl add ANONYMOUS -t kept --operation describe");
+    side.ok("acl add alice -t closed- --prefixed --operation read");
+    // While the cluster has no ACL, everyone may create and delete any topic.
+    side.ok("acl add ANONYMOUS --cluster --operation alter");
     side.fails("topic delete kept", "TOPIC_AUTHORIZATION_FAILED");
 
     let audited = |texts: &[&str]| {
@@ -215,7 +219,6 @@ fn audit_log_has_every_change_and_no_secret() {
     }
     assert_eq!(logged(&broker, &["hunter2"]), 0);
 
-    side.ok("acl add alice -t closed- --prefixed --operation read");
     let closed = Vec::from_iter((0..300).map(|it| format!("closed-{it}"))).join(" ");
     side.fails(
         &format!("topic create {closed}"),
@@ -286,7 +289,7 @@ fn group_behind_the_retention_is_reported_before_and_after_its_loss() {
             .contains("Warning: 3 records that group \"late\" has not read will soon expire")
     );
 
-    side.ok("topic trim t --before-offset 6");
+    side.ok("topic trim t -p 0 --before-offset 6");
     assert_eq!(
         (&position("late")["lost"], &position("close")["lost"]),
         (&json!(4), &json!(0))

@@ -2,7 +2,10 @@
 
 use std::fmt::{self, Display, from_fn};
 
-use super::results::{Key, entity};
+use super::{
+    acls,
+    results::{Key, entity},
+};
 use crate::{
     config::{group_keys, redact},
     controller::{decide::ConfigTarget, image::MetadataImage},
@@ -11,7 +14,7 @@ use crate::{
     protocol::{
         KafkaString, RequestBody as Body, ResponseBody,
         balancing::BalanceCommand,
-        messages::{AlterPartitionReassignmentsRequestData, DeleteAclsRequestData},
+        messages::AlterPartitionReassignmentsRequestData,
         private::{
             Carrier,
             linking::{LinkAction, LinkCommand, SyncStamp},
@@ -20,7 +23,7 @@ use crate::{
 };
 
 /// Takes the key of a result, the resource and the change.
-type Line<'a> = &'a mut dyn FnMut(Key<'_>, &dyn Display, &dyn Display);
+pub(super) type Line<'a> = &'a mut dyn FnMut(Key<'_>, &dyn Display, &dyn Display);
 
 /// Leaves out reads, the work of producers and of group members, and what nodes tell each other.
 #[inline]
@@ -169,19 +172,8 @@ pub(super) fn list(
                 );
             }
         }
-        Body::CreateAcls(request) => {
-            for (at, it) in request.creations.iter().enumerate() {
-                let codes = [it.resource_pattern_type, it.permission_type, it.operation];
-                let acl = acl(codes, Some(&it.principal), Some(&it.host));
-                let kind = named(ACL_RESOURCES, it.resource_type);
-                line!(
-                    Key::Position(at),
-                    ("{kind}:{}", it.resource_name),
-                    "add ACL {acl}"
-                );
-            }
-        }
-        Body::DeleteAcls(request) => delete_acls(request, response, line),
+        Body::CreateAcls(request) => acls::create(request, line),
+        Body::DeleteAcls(request) => acls::delete(request, response, line),
         Body::AlterClientQuotas(request) => {
             for entry in &request.entries {
                 let name = entity(
@@ -379,47 +371,6 @@ fn delete_by_id(
     }
 }
 
-/// Names each ACL that a filter has removed, or else the filter.
-fn delete_acls(request: &DeleteAclsRequestData, response: Option<&ResponseBody>, line: Line<'_>) {
-    let results = match response {
-        Some(ResponseBody::DeleteAcls(response)) => &response.filter_results[..],
-        _ => &[],
-    };
-    for (at, filter) in request.filters.iter().enumerate() {
-        let removed = results.get(at).map_or(&[][..], |it| &it.matching_acls);
-        for it in removed {
-            let codes = [it.pattern_type, it.permission_type, it.operation];
-            let acl = acl(codes, Some(&it.principal), Some(&it.host));
-            let kind = named(ACL_RESOURCES, it.resource_type);
-            line(
-                Key::Position(at),
-                &format_args!("{kind}:{}", it.resource_name),
-                &format_args!("remove ACL {acl}"),
-            );
-        }
-
-        if removed.is_empty() {
-            let codes = [
-                filter.pattern_type_filter,
-                filter.permission_type,
-                filter.operation,
-            ];
-            let acl = acl(
-                codes,
-                filter.principal_filter.as_ref(),
-                filter.host_filter.as_ref(),
-            );
-            let kind = named(ACL_RESOURCES, filter.resource_type_filter);
-            let name = or_any(filter.resource_name_filter.as_ref());
-            line(
-                Key::Position(at),
-                &format_args!("{kind}:{name}"),
-                &format_args!("remove ACLs that match {acl}"),
-            );
-        }
-    }
-}
-
 /// The commands of links and of the balancer travel in this request too. Their queries change nothing.
 fn reassignments(request: &AlterPartitionReassignmentsRequestData, line: Line<'_>) {
     if let Some(LinkCommand { name, action, .. }) = request.payload() {
@@ -498,62 +449,11 @@ const fn config_resource(kind: i8) -> &'static str {
     }
 }
 
-fn acl<'a>(
-    [pattern, permission, operation]: [i8; 3],
-    principal: Option<&'a KafkaString>,
-    host: Option<&'a KafkaString>,
-) -> impl Display {
-    from_fn(move |f| {
-        let (permission, operation) =
-            (named(PERMISSIONS, permission), named(OPERATIONS, operation));
-        let (principal, host, pattern) =
-            (or_any(principal), or_any(host), named(PATTERNS, pattern));
-        write!(
-            f,
-            "{permission} {operation} principal={principal} host={host} pattern={pattern}"
-        )
-    })
-}
-
-fn or_any(filter: Option<&KafkaString>) -> &str {
-    filter.map_or("<any>", KafkaString::as_str)
-}
-
 /// Looks up one of Kafka's codes, which count from 0.
-fn named(names: &[&'static str], code: i8) -> &'static str {
+pub(super) fn named(names: &[&'static str], code: i8) -> &'static str {
     let name = usize::try_from(code).ok().and_then(|at| names.get(at));
     name.map_or("Unknown", |it| it)
 }
 
 const CONFIG_OPERATIONS: &[&str] = &["set", "delete", "append", "subtract"];
 const MECHANISMS: &[&str] = &["Unknown", "SCRAM-SHA-256", "SCRAM-SHA-512"];
-const PERMISSIONS: &[&str] = &["Unknown", "Any", "Deny", "Allow"];
-const PATTERNS: &[&str] = &["Unknown", "Any", "Match", "Literal", "Prefixed"];
-const ACL_RESOURCES: &[&str] = &[
-    "Unknown",
-    "Any",
-    "Topic",
-    "Group",
-    "Cluster",
-    "TransactionalId",
-    "DelegationToken",
-    "User",
-];
-const OPERATIONS: &[&str] = &[
-    "Unknown",
-    "Any",
-    "All",
-    "Read",
-    "Write",
-    "Create",
-    "Delete",
-    "Alter",
-    "Describe",
-    "ClusterAction",
-    "DescribeConfigs",
-    "AlterConfigs",
-    "IdempotentWrite",
-    "CreateTokens",
-    "DescribeTokens",
-    "TwoPhaseCommit",
-];

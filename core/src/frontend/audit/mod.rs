@@ -2,6 +2,7 @@
 //!
 //! A request is copied before the ACLs remove entries from it. Its lines are written with its response, even if the client has left.
 
+mod acls;
 mod changes;
 mod results;
 

@@ -103,20 +103,30 @@ impl<K: Clone + Ord> Ranking<K> {
             Some(replaced) => *replaced = row,
             None => self.rows.push(row),
         }
-        let at = u16::try_from(at).expect("there are few rows");
-        self.positions.insert(key.clone(), at);
-        self.version += 1;
+        self.place(at);
     }
 
     /// Halves the weights, so that past traffic gives way to current traffic, and forgets the keys that have been idle for hours.
     pub(super) fn decay(&mut self) {
-        self.rows.iter_mut().for_each(|row| row.weight /= 2);
-        self.rows.retain(|row| row.weight > 0);
         self.other_weight /= 2;
         self.threshold = 0;
 
-        let keys = self.rows.iter().map(|row| row.key.clone());
-        self.positions = keys.zip(0..).collect();
+        // From the end, so that the row which fills a gap has had its turn.
+        for at in (0..self.rows.len()).rev() {
+            self.rows[at].weight /= 2;
+            if self.rows[at].weight == 0 {
+                self.positions.remove(&self.rows.swap_remove(at).key);
+                self.place(at);
+            }
+        }
+    }
+
+    /// Records that the row at this position, if there is one, is new there.
+    fn place(&mut self, at: usize) {
+        if let Some(row) = self.rows.get(at) {
+            let at = u16::try_from(at).expect("there are few rows");
+            self.positions.insert(row.key.clone(), at);
+        }
         self.version += 1;
     }
 

@@ -157,10 +157,10 @@ test("Prometheus sees a healthy cluster and a lagging group", async () => {
 test("every query of the dashboard returns data, and a client's name stays text", async () => {
   const { panels } = JSON.parse(readFileSync(join(__dirname, "../../../deploy/helm/dashboard.json"), "utf8"));
   const cluster = JSON.parse(cli("cluster status --json")).cluster_id;
-  const settings = join(RUN, "client.properties");
-  writeFileSync(settings, `client.id=${MARKUP.replace("\\", "\\\\").replace("\n", "\\n")}\n`);
-  cli("topic list --command-config", { more: [settings] });
-  await sees(`count(seedlog_client_requests_total{client_id=${JSON.stringify(MARKUP)}}) > bool 0`, 1);
+  const flags = ["--bootstrap-server", nodes[0].kafka, "--topic", "orders", "--max-messages", "1", "--from-beginning", "--partition", "0"];
+  const options = { argv0: "kafka-console-consumer", timeout: 60_000 };
+  assert.equal(spawnSync(SEEDLOG_BIN, [...flags, "--consumer-property", `client.id=${MARKUP}x`], options).status, 0);
+  await sees(`count(seedlog_client_requests_total{client_id=${JSON.stringify(`${MARKUP}x`)}}) > bool 0`, 1);
 
   for (const { expr } of panels.flatMap(({ targets }) => targets)) {
     const query = expr.replaceAll("$cluster", cluster).replaceAll("$__rate_interval", "1m");
