@@ -22,7 +22,12 @@ pub(super) fn render(
     terminal: Option<(usize, usize)>,
 ) -> String {
     let Some((columns, height)) = terminal else {
-        return lines(view, rows.unwrap_or(ROWS)).join("\n") + "\n";
+        let rows = rows.unwrap_or(ROWS);
+        let mut shown = lines(view, rows);
+        if shown.len() < lines(view, rows.saturating_add(1)).len() {
+            shown.push(format!("\nSome tables have over {rows} rows; see --rows."));
+        }
+        return shown.join("\n") + "\n";
     };
 
     // The cursor takes the last line.
