@@ -58,21 +58,16 @@ fn top_and_the_metrics_name_the_busy_the_failing_and_the_throttled() {
     assert_eq!(side.read("busy"), "a b c");
     side.shell("echo a | seedlog produce keyed").unwrap_err();
 
-    assert_eq!(
-        metric(&broker, r#"seedlog_topic_records_in_total{topic="busy"}"#),
-        3.0
-    );
-    assert_eq!(
-        metric(&broker, r#"seedlog_topic_records_out_total{topic="busy"}"#),
-        3.0
-    );
-    assert_eq!(
-        metric(
-            &broker,
-            r#"seedlog_request_errors_total{api="Produce",error="INVALID_RECORD"}"#
+    for (series, value) in [
+        (r#"seedlog_topic_records_in_total{topic="busy"}"#, 3.0),
+        (r#"seedlog_topic_records_out_total{topic="busy"}"#, 3.0),
+        (
+            r#"seedlog_request_errors_total{api="Produce",error="INVALID_RECORD"}"#,
+            1.0,
         ),
-        1.0
-    );
+    ] {
+        assert_eq!(metric(&broker, series), value, "{series}");
+    }
     assert!(metric(&broker, "process_resident_memory_bytes") > 1e6);
     assert!(
         metric(&broker, "seedlog_event_loop_cpu_seconds_total")
