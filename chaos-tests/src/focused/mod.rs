@@ -76,6 +76,7 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x21, "balancing", moves::balancing),
     cluster(0x22, "planned-changes", moves::planned_changes),
     cluster(0x23, "planned-stops", moves::planned_stops),
+    cluster(0x24, "unequal-disks", moves::unequal_disks),
     cluster(0x38, "voter-changes", quorum::voter_changes),
     cluster(0x39, "disk-replacement", quorum::disk_replacement),
     cluster(0x3a, "metadata-snapshots", quorum::metadata_snapshots),

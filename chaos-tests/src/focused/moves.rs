@@ -123,6 +123,56 @@ pub(super) fn balancing(scenario: Scenario, stream: &mut Stream) -> Scenario {
     scenario
 }
 
+/// Skewed partitions lie on disks of which one is too small for its share, while brokers and controllers fail.
+pub(super) fn unequal_disks(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let (brokers, factor) = *stream.pick(&[(3, 2), (4, 2), (4, 3), (5, 3)]);
+    let fair = 100 * u64::from(factor) / brokers as u64;
+    let mut volumes = Vec::from_iter((0..brokers).map(|_| fair * stream.within(130..=300) / 100));
+    volumes[stream.index(brokers)] = fair * stream.within(70..=120) / 100;
+
+    let producers = Producers {
+        pause_ms: (20, 100),
+        ..Producers::new(3, Acks::All)
+    };
+    let mut scenario = scenario
+        .brokers(brokers)
+        .skewed_on_volumes(&volumes)
+        .topic("t0", 12, FlushPolicy::Durable)
+        .replication(factor, factor - 1)
+        .producers(producers)
+        .readers(1)
+        .property("seedlog.balance.throttled.rate", "200000")
+        .property(
+            "log.segment.delete.delay.ms",
+            stream.pick(&["1000", "10000"]),
+        )
+        .lasting_ms(45_000);
+    if brokers == 5 {
+        scenario = scenario.racks(&["a", "b", "c"]);
+    }
+
+    let (audit, partition_ref) = (Audit::Rebalance, 0);
+    scenario = scenario.fault_at(
+        stream.within(15_000..=40_000),
+        Fault::Audit {
+            audit,
+            partition_ref,
+        },
+    );
+    for _ in 0..4 {
+        let fault = restart(stream.index(brokers), stream);
+        let fault = match stream.one_in(3) {
+            true => Fault::Aimed {
+                at: Aim::Controller,
+                fault: Box::new(fault),
+            },
+            false => fault,
+        };
+        scenario = scenario.fault_at(stream.within(8_000..=44_000), fault);
+    }
+    scenario
+}
+
 /// A busy `acks=1` producer meets every planned leader change. Nothing fails, so no acknowledged record may be lost.
 pub(super) fn planned_changes(scenario: Scenario, stream: &mut Stream) -> Scenario {
     const ROUND_MS: u64 = 4_000;

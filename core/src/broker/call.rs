@@ -93,7 +93,7 @@ pub enum Call {
         /// The lowest [`OpId::seq`](crate::storage::OpId::seq) among the operations that have progressed since the last report.
         oldest_seq: u64,
     },
-    /// The size of the log directory's volume, for DescribeLogDirs.
+    /// The size of the log directory's volume, for DescribeLogDirs and the balancer. A driver reports it every second.
     Volume {
         /// Its capacity.
         total_bytes: u64,

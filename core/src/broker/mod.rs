@@ -30,6 +30,7 @@ mod effects;
 mod forecasts;
 mod joining;
 mod liveness;
+mod load_survey;
 pub mod mirroring;
 mod outbound;
 mod peer_logins;
@@ -116,6 +117,7 @@ pub struct Broker {
     request_waits: LongWaits,
     stuck_partitions: stuck_partitions::StuckPartitions,
     forecasts: forecasts::Forecasts,
+    load_survey: load_survey::LoadSurvey,
 }
 
 #[derive(Debug)]
@@ -194,6 +196,7 @@ impl Broker {
             request_waits: LongWaits::default(),
             stuck_partitions: stuck_partitions::StuckPartitions::new(),
             forecasts: forecasts::Forecasts::default(),
+            load_survey: load_survey::LoadSurvey::default(),
             identity,
             config,
         };

@@ -47,6 +47,7 @@ impl Broker {
                     total_bytes,
                     usable_bytes,
                 });
+                self.load_survey.is_due = true;
             }
             Call::Store { id, result } => {
                 let (replicas, env) = self.replicas();
@@ -186,6 +187,7 @@ impl Broker {
         self.report_state_limits();
         self.report_full_budgets();
         self.report_forecasts();
+        self.survey_load();
         self.report_stuck_partitions();
         self.on_raft_timeout();
         let (replicas, mut env) = self.replicas();

@@ -209,7 +209,7 @@ capacities! {
     TailBackupBytes = MIB, Size(256);
     /// The partitions that the controller's queued work looks at in one turn.
     ControllerSlice = 1_000, Capped(1);
-    /// The reassignments that the balancer starts, or tries to complete, in one turn.
+    /// The reassignments that the balancer starts, or tries to complete, in one turn. It also sizes the slices of a plan.
     BalancerSlice = 1_000, Size(1);
     /// One read of a replay of the metadata log.
     MetadataReplayBytes = MIB, Size(512);

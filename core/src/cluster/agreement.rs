@@ -83,7 +83,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn add_broker_report(&self, request: &mut BrokerHeartbeatRequestData) {
+    pub(super) fn add_broker_report(&mut self, request: &mut BrokerHeartbeatRequestData) {
         let report = BrokerReport {
             defaults: self.with_facts(self.agreement.defaults.own().clone()),
             conditions: self.conditions.local().collect(),
@@ -91,6 +91,9 @@ impl Cluster {
         let mut health: BrokerHealth = request.payload().unwrap_or_default();
         health.report = Some(report);
         request.set_payload(&health);
+        if let Some(load) = self.load_report.take() {
+            request.set_payload(&load);
+        }
     }
 
     pub(super) fn take_relayed_defaults(&mut self, response: &BrokerHeartbeatResponseData) {

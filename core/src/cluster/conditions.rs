@@ -36,6 +36,8 @@ pub(crate) struct Conditions {
     logged: Vec<Condition>,
     /// Whether the disk is too full for fetched records, which the leaders must know.
     pub(super) is_follower_disk_full: bool,
+    /// Whether new partitions should go elsewhere.
+    pub(super) is_disk_nearly_full: bool,
 }
 
 impl Conditions {

@@ -3,7 +3,7 @@
 use super::{Cluster, raft_context};
 use crate::{
     acl::Authorizer,
-    controller::internal_partitions_to_grow,
+    controller::{image::published::is_cordoned, internal_partitions_to_grow},
     protocol::{
         health::{Condition, ConditionKind, HealthReport},
         messages::{DescribeQuorumRequestData, DescribeQuorumResponseData},
@@ -52,13 +52,19 @@ impl Cluster {
         let mut response =
             wire::describe_quorum_response(description.as_ref(), self.raft.voters(), version);
         if description.is_some() {
-            let health = self.health_report();
+            let mut health = self.health_report();
+            // Only Seedlog's own clients send that.
+            if request.has_payload::<ReleaseQuery>() {
+                let brokers = self.image().brokers().keys().copied();
+                health.cordoned = brokers
+                    .filter(|id| is_cordoned(self.image(), *id))
+                    .collect();
+                health.disks = self.controller.disks();
+                response.set_payload(&self.controller.releases());
+            }
             // A healthy cluster responds as Kafka does.
             if health != HealthReport::default() {
                 response.set_payload(&health);
-            }
-            if request.has_payload::<ReleaseQuery>() {
-                response.set_payload(&self.controller.releases());
             }
         }
         response

@@ -125,6 +125,7 @@ pub(crate) struct Cluster {
     addresses: Addresses,
     voter_changes: VoterChanges,
     joining: Joining,
+    load_report: Option<crate::protocol::private::LoadReport>,
 }
 
 impl Cluster {
@@ -179,6 +180,7 @@ impl Cluster {
             addresses: Addresses::new(config.broker),
             voter_changes: VoterChanges::default(),
             joining: Joining::new(config.broker),
+            load_report: None,
         }
     }
 

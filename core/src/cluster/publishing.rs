@@ -3,8 +3,16 @@
 use super::{Cluster, Source};
 use crate::{
     config::{OverrideMap, broker_keys, topic_keys},
-    controller::image::published::{FOLLOWER_DISK_FULL, IGNORES_CASE, highest_min_isr},
-    protocol::health::{Condition, ConditionKind},
+    controller::{
+        NEARLY_FULL_PERCENT, RELIEVED_PERCENT,
+        image::published::{
+            CORDONED, DISK_NEARLY_FULL, FOLLOWER_DISK_FULL, IGNORES_CASE, highest_min_isr,
+        },
+    },
+    protocol::{
+        health::{Condition, ConditionKind},
+        private::LoadReport,
+    },
     time::Instant,
 };
 
@@ -25,11 +33,38 @@ impl Cluster {
         }
     }
 
+    pub(crate) const fn file_delete_delay_ms(&self) -> u64 {
+        self.log_defaults.file_delete_delay_ms
+    }
+
+    /// Returns whether a report on some of the replicas still waits for a heartbeat. The next would replace it.
+    pub(crate) fn has_partial_load_report(&self) -> bool {
+        (self.load_report.as_ref()).is_some_and(|it| it.surveyed < it.replicas)
+    }
+
+    /// Keeps a report for the next heartbeat.
+    pub(crate) fn report_load(&mut self, report: LoadReport) {
+        // The two thresholds keep a disk near one of them from filling the metadata log.
+        let percent = match self.conditions.is_disk_nearly_full {
+            true => RELIEVED_PERCENT,
+            false => NEARLY_FULL_PERCENT,
+        };
+        self.conditions.is_disk_nearly_full = report.disk.percent() > percent;
+        self.load_report = Some(report);
+    }
+
     /// Adds this broker's facts to the `defaults` of a heartbeat.
     pub(super) fn with_facts(&self, mut defaults: OverrideMap) -> OverrideMap {
         for (name, is_true) in [
             (IGNORES_CASE, self.ignores_case()),
             (FOLLOWER_DISK_FULL, self.conditions.is_follower_disk_full),
+            (DISK_NEARLY_FULL, self.conditions.is_disk_nearly_full),
+            (
+                CORDONED,
+                self.fixed
+                    .text(CORDONED)
+                    .is_some_and(|it| !it.trim().is_empty()),
+            ),
         ] {
             if is_true {
                 defaults.insert(name.to_owned(), "true".to_owned());

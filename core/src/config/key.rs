@@ -33,7 +33,7 @@ pub(crate) enum KeepRule {
     TimestampType,
 }
 
-/// The feature level below which a config cannot be set, because the nodes of earlier releases reject it.
+/// The feature level below which a config cannot be set, because the nodes of earlier releases reject or ignore it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Gate {
     /// A plural noun for the error message.
@@ -146,7 +146,7 @@ impl ConfigKey {
         self
     }
 
-    /// Marks a topic config that earlier releases reject.
+    /// Marks a config that earlier releases reject or ignore.
     pub(super) const fn gated(mut self, gate: Gate) -> Self {
         self.gate = Some(gate);
         self
@@ -237,9 +237,11 @@ impl ConfigKey {
         self.honoured
     }
 
-    /// Returns whether a dynamic value has an effect. Per-broker configs describe listeners, which are only set up at startup.
-    pub(crate) const fn is_applied_dynamically(&self) -> bool {
-        self.honoured && matches!(self.update, UpdateMode::ClusterWide)
+    /// Returns whether a dynamic value has an effect. The other per-broker configs describe listeners, which are only set up at
+    /// startup.
+    pub(crate) fn is_applied_dynamically(&self) -> bool {
+        self.honoured && self.update == UpdateMode::ClusterWide
+            || self.name == super::broker_keys::CORDONED_LOG_DIRS.name()
     }
 
     /// Returns whether `class` is one of Kafka's OAUTHBEARER classes for this setting whose behaviour Seedlog has built in.

@@ -56,5 +56,5 @@ pub(crate) use self::{
 };
 pub(crate) use self::{
     layers::{ConfigSource, SynonymValue},
-    validation::{validate_dynamic_broker_configs, validate_topic_overrides},
+    validation::{validate_cordoned, validate_dynamic_broker_configs, validate_topic_overrides},
 };

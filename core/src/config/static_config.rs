@@ -13,7 +13,7 @@ use super::{
     setting::{BrokerSetting, Value},
     synonyms::{broker_config_group, topic_synonyms},
     topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},
-    validation::validate_broker_values,
+    validation::{validate_broker_values, validate_cordoned},
 };
 
 const AUTHORIZER_KEYS: [&str; 2] = [
@@ -305,6 +305,15 @@ fn contradictions(values: &OverrideMap) -> Vec<ConfigError> {
     }
     if let Err(error) = validate_broker_values(&|name| number(values, name)) {
         errors.push(error);
+    }
+    let log_dir = [broker_keys::LOG_DIRS, broker_keys::LOG_DIR]
+        .into_iter()
+        .find_map(|it| values.get(it.name()));
+    if let Some((list, log_dir)) = values
+        .get(broker_keys::CORDONED_LOG_DIRS.name())
+        .zip(log_dir)
+    {
+        errors.extend(validate_cordoned(list, log_dir).err());
     }
     errors
 }

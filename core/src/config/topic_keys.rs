@@ -29,6 +29,11 @@ const KAFKA_4_4: Gate = Gate {
     level: 6,
 };
 
+const PROTECTION: Gate = Gate {
+    subject: "changes of a topic's protection",
+    level: 9,
+};
+
 settings! {
     /// Sorted by name.
     pub(super) TOPIC_KEYS: OfTopic;
@@ -66,6 +71,7 @@ settings! {
     pub REMOTE_STORAGE_ENABLE: bool = key("remote.storage.enable", Boolean, Some("false"), Any, ClusterWide, "Whether the topic uses tiered storage."),
     pub RETENTION_BYTES: i64 = overriding(broker_keys::LOG_RETENTION_BYTES, "retention.bytes", "The size per partition above which old segments are deleted; -1 for no limit.").mirrored().keeps(LargerOrUnlimited(-1)),
     pub RETENTION_MS: i64 = key("retention.ms", Long, Some("604800000"), AtLeast(-1), ClusterWide, "The age above which old segments are deleted; -1 for no limit.").defaults_to(&[(broker_keys::LOG_RETENTION_MS.name(), Same), (broker_keys::LOG_RETENTION_MINUTES.name(), MinutesToMillis), (broker_keys::LOG_RETENTION_HOURS.name(), HoursToMillis)]).mirrored().keeps(LargerOrUnlimited(-1)),
+    pub SEEDLOG_PROTECTED: bool = key("seedlog.protected", Boolean, None, Any, ClusterWide, "Whether it is forbidden to delete the topic, delete its records or shorten its retention. Unset means true for internal topics and false for others.").internal().gated(PROTECTION),
     pub SEEDLOG_REMOTE_SKIP_OFFSETS: Text = key("seedlog.remote.skip.offsets", List, None, Any, ClusterWide, "Lost remote offsets that consumers skip while they are unreadable, as a list of PARTITION:FIRST-LAST.").internal(),
     pub SEGMENT_BYTES: i64 = overriding(broker_keys::LOG_SEGMENT_BYTES, "segment.bytes", "Size at which a segment rolls.").mirrored(),
     pub SEGMENT_INDEX_BYTES: i64 = overriding(broker_keys::LOG_INDEX_SIZE_MAX_BYTES, "segment.index.bytes", "The largest size of an index file."),

@@ -1,5 +1,7 @@
 //! Validation across configs: conflicts, and restrictions on dynamic updates.
 
+use std::path::Path;
+
 use super::{
     OverrideMap, broker_keys,
     broker_keys::broker_key,
@@ -117,6 +119,24 @@ pub(crate) fn validate_topic_overrides(
         super::tiering::validate(layers, &config)?;
     }
     Ok(())
+}
+
+/// Checks a value of `cordoned.log.dirs` against the one log directory.
+///
+/// # Errors
+/// If it names anything else.
+pub(crate) fn validate_cordoned(list: &str, log_dir: &str) -> Result<(), ConfigError> {
+    // The driver may have made the log directory's path absolute.
+    let is_own =
+        |entry: &str| entry == "*" || Path::new(log_dir).ends_with(entry.trim_start_matches("./"));
+    match list.trim() {
+        entry if entry.is_empty() || is_own(entry) => Ok(()),
+        entry => Err(ConfigError::value(
+            broker_keys::CORDONED_LOG_DIRS.name(),
+            entry,
+            &format!("it must be * or this broker's log directory, {log_dir}"),
+        )),
+    }
 }
 
 /// Configs of key stores: they can change only under a listener's prefix.

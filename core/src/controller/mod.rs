@@ -24,7 +24,7 @@ mod voter_request;
 
 pub(crate) use self::{
     any_request::{AnyReply, AnyRequest},
-    balancer::internal_partitions_to_grow,
+    balancer::{NEARLY_FULL_PERCENT, RELIEVED_PERCENT, internal_partitions_to_grow},
     features::Capability,
     placement_request::PlacementRequest,
     voter_request::VoterRequest,

@@ -1,11 +1,12 @@
-//! The broker's side of AlterConfigs and IncrementalAlterConfigs. It rejects resources that name another broker, since only that
-//! broker knows its own settings, alters its own loggers, and forwards the rest to the controller.
+//! The broker's side of AlterConfigs and IncrementalAlterConfigs. It rejects resources that name another broker or a wrong log
+//! directory, since only a broker knows its own settings. It alters its own loggers, and forwards the rest to the controller.
 
 use std::convert::identity;
 
-use super::{Call, Frontend, RequestContext, Services, loggers};
+use super::{Call, Frontend, RequestContext, Services, log_dirs, loggers};
 use crate::{
     cluster::ReplyTo,
+    config::{broker_keys, validate_cordoned},
     controller::{AnyRequest, ControllerRequest, decide::legacy_result, image::ResourceKind},
     ids::NodeId,
     protocol::{
@@ -24,10 +25,17 @@ pub(super) fn execute(
     context: &RequestContext,
     mut request: IncrementalAlterConfigsRequestData,
 ) {
-    let own = services.cluster.node_id();
     let rejected = decide_here(&mut request.resources, |it| match it.resource_type {
         loggers::RESOURCE_TYPE => Some(frontend.loggers.alter(services, it, request.validate_only)),
-        resource_type => reject_other_broker(resource_type, &it.resource_name, own),
+        resource_type => {
+            // Operations 1 and 3 remove entries.
+            let added = it
+                .configs
+                .iter()
+                .filter(|it| !matches!(it.config_operation, 1 | 3));
+            let added = added.map(|it| (&it.name, &it.value));
+            reject_foreign(services, resource_type, &it.resource_name, added)
+        }
     });
     if request.resources.is_empty() && !rejected.is_empty() {
         let mut response = IncrementalAlterConfigsResponseData::default();
@@ -47,9 +55,9 @@ pub(super) fn replace(
     context: &RequestContext,
     mut request: AlterConfigsRequestData,
 ) {
-    let own = services.cluster.node_id();
     let rejected = decide_here(&mut request.resources, |it| {
-        reject_other_broker(it.resource_type, &it.resource_name, own)
+        let configs = it.configs.iter().map(|it| (&it.name, &it.value));
+        reject_foreign(services, it.resource_type, &it.resource_name, configs)
     });
     if request.resources.is_empty() {
         let mut response = AlterConfigsResponseData::default();
@@ -97,16 +105,26 @@ fn decide_here<T>(
     decided
 }
 
-fn reject_other_broker(
+fn reject_foreign<'a>(
+    services: &Services<'_>,
     resource_type: i8,
     name: &KafkaString,
-    own: NodeId,
+    mut configs: impl Iterator<Item = (&'a KafkaString, &'a Option<KafkaString>)>,
 ) -> Option<AlterConfigsResourceResponse> {
     if resource_type != ResourceKind::Broker.code() || name.is_empty() {
         return None;
     }
+    let own = services.cluster.node_id();
     let message = match name.as_str().parse::<i32>() {
-        Ok(id) if NodeId(id) == own => return None,
+        Ok(id) if NodeId(id) == own => {
+            let cordoned = broker_keys::CORDONED_LOG_DIRS.name();
+            let list = configs
+                .find(|(name, _)| name.as_str() == cordoned)?
+                .1
+                .as_ref()?;
+            let error = validate_cordoned(list.as_str(), &log_dirs::path(services)).err()?;
+            format!("{:.4096}", error.message())
+        }
         Ok(_) => format!("Unexpected broker id, expected {own}, but received {name}"),
         Err(_) => format!("Node id must be an integer, but it is: {name}"),
     };

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
+    controller::decide::is_protected,
     ids::Offset,
     planted::Planted,
     protocol::{
@@ -166,7 +167,8 @@ fn check(
     if partition.leader_epoch().is_none() {
         return Err(super::unavailable(partition));
     }
-    if !partition.settings().log.cleanup_policy.delete || partition.is_mirror() {
+    let is_protected = is_protected(services.cluster.image(), partition.name().topic.as_str());
+    if !partition.settings().log.cleanup_policy.delete || partition.is_mirror() || is_protected {
         return Err(ErrorCode::PolicyViolation);
     }
     let high_watermark = partition.high_watermark();

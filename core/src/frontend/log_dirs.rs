@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Call, Frontend, Services, metadata::text};
 use crate::{
     config::broker_keys,
+    controller::image::published::is_cordoned,
     ids::ConnectionId,
-    logdir::ClosedSize,
+    logdir::{ClosedSize, ClosedSizes},
     protocol::{
         messages::{
             DescribeLogDirsRequestData, DescribeLogDirsResponseData,
@@ -96,20 +97,12 @@ pub(super) fn execute(
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     let mut must_wait = false;
     for slot in slots(services.partitions, &request) {
-        let Some(replica) = services.partitions.get(slot) else {
+        let size = replica_size(services.partitions, services.closed_sizes, slot);
+        must_wait |= size == ClosedSize::Pending;
+        let (ClosedSize::Known(size), Some(replica)) = (size, services.partitions.get(slot)) else {
             continue;
         };
         let (name, log) = (replica.name(), replica.log());
-        let size = match replica.state() {
-            PartitionState::Open => ClosedSize::Known(log.size_bytes()),
-            PartitionState::Offline(_) | PartitionState::Deleted => continue,
-            _ if log.is_uncreated() => ClosedSize::Known(0),
-            _ => services.closed_sizes.find(slot, log.dir()),
-        };
-        must_wait |= size == ClosedSize::Pending;
-        let ClosedSize::Known(size) = size else {
-            continue;
-        };
 
         let lag = log.is_open().then(|| replica.high_watermark() - log.end());
         let mut partition = DescribeLogDirsPartition::default()
@@ -143,6 +136,8 @@ pub(super) fn execute(
         result.total_bytes = i64::try_from(volume.total_bytes).unwrap_or(i64::MAX);
         result.usable_bytes = i64::try_from(volume.usable_bytes).unwrap_or(i64::MAX);
     }
+    let cluster = &services.cluster;
+    result.is_cordoned = call.version >= 5 && is_cordoned(cluster.image(), cluster.node_id());
 
     let usage =
         (request.has_payload::<UsageQuery>()).then(|| frontend.usage.report(services.now.instant));
@@ -150,6 +145,23 @@ pub(super) fn execute(
         .with_results(vec![result])
         .with_optional_payload(usage.as_ref());
     frontend.respond(services, call, response);
+}
+
+/// Returns the size of a replica's local log. A free slot and an offline replica count as unreadable.
+pub(crate) fn replica_size(
+    partitions: &Partitions,
+    closed_sizes: &mut ClosedSizes<SlotId>,
+    slot: SlotId,
+) -> ClosedSize {
+    let Some(replica) = partitions.get(slot) else {
+        return ClosedSize::Unreadable;
+    };
+    match replica.state() {
+        PartitionState::Open => ClosedSize::Known(replica.log().size_bytes()),
+        PartitionState::Offline(_) | PartitionState::Deleted => ClosedSize::Unreadable,
+        _ if replica.log().is_uncreated() => ClosedSize::Known(0),
+        _ => closed_sizes.find(slot, replica.log().dir()),
+    }
 }
 
 pub(super) fn path(services: &Services<'_>) -> String {

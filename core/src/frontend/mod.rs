@@ -74,7 +74,7 @@ pub(crate) use authentication::Authenticator;
 pub(crate) use checked_frame::RequestFrame;
 pub use checked_frame::{CheckedFrame, Prevalidation};
 pub(crate) use connection::Connections;
-pub(crate) use log_dirs::VolumeSize;
+pub(crate) use log_dirs::{VolumeSize, replica_size};
 pub use quotas::ConnectionRates;
 pub(crate) use services::{Services, TopicRef};
 pub(crate) use session_ids::SessionIds;

@@ -89,8 +89,11 @@ fn denied(
             // A client would retry a collision until its timeout, and never learn the cause.
             let collides = code == ErrorCode::InvalidTopicException
                 && case_collision(image, name, []).is_some();
-            (collides || code == ErrorCode::TopicAuthorizationFailed)
-                .then(|| (name.to_owned(), code))
+            let is_final = matches!(
+                code,
+                ErrorCode::TopicAuthorizationFailed | ErrorCode::PolicyViolation
+            );
+            (collides || is_final).then(|| (name.to_owned(), code))
         })
         .collect()
 }

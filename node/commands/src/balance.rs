@@ -5,7 +5,11 @@ use std::time::Duration;
 use seedlog_core::{
     client::{AdminCall, AdminResult},
     ids::NodeId,
-    protocol::balancing::{BalanceCommand, BalanceReport},
+    protocol::{
+        balancing::{BalanceCommand, BalanceReport},
+        health::DiskUse,
+    },
+    size::size,
 };
 
 use super::{
@@ -140,6 +144,15 @@ async fn follow(
         if plan.queued > plan.moves.len() {
             print(format_args!("Only {} moves are listed.", plan.moves.len()))?;
         }
+    }
+    if options.dry_run && !plan.disks_after.is_empty() {
+        let shown =
+            |disk: &DiskUse| format!("{} ({:.0} %)", size(disk.replica_bytes), disk.percent());
+        let disks = plan.disks_before.iter().zip(&plan.disks_after);
+        let rows = disks.map(|((broker, before), (_, after))| {
+            [broker.to_string(), shown(before), shown(after)]
+        });
+        print_table(["BROKER", "BEFORE", "AFTER"], rows)?;
     }
     print(format_args!(
         "Plan: {} partition(s) to change, {} already moving.",

@@ -22,7 +22,7 @@ use serde_json::Value;
 use super::{
     balance,
     bootstrap::{Bootstrap, CommandError, block_on, exit_status, unexpected},
-    elections, features,
+    disks, elections, features,
     group::Queries,
     json, may_stop,
     output::escaped,
@@ -33,7 +33,7 @@ use super::{
 /// Commands about the cluster.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the brokers, the controller quorum, each node's release and unhealthy partitions
+    /// Show the brokers, the controller quorum, each node's release and disk, and unhealthy partitions
     ///
     /// Lag is the number of metadata log records by which a replica trails the quorum leader. A partition is under-replicated if a
     /// replica is not in the ISR, under min ISR if acks=all writes are rejected, and offline if it has no leader. If the quorum does not
@@ -47,7 +47,7 @@ pub enum ClusterCommand {
     #[command(after_help = "Example:
   seedlog cluster may-stop 3")]
     MayStop(may_stop::MayStopArgs),
-    /// Spread replicas and leaders evenly over the brokers
+    /// Spread replicas, bytes and leaders evenly over the brokers
     ///
     /// The controller moves as few replicas as it can, throttled and rack-aware. Interrupting the command does not stop the moves.
     Rebalance(balance::RebalanceArgs),
@@ -182,6 +182,7 @@ impl Report<'_> {
         if let Some(releases) = &self.releases {
             releases.write(out)?;
         }
+        disks::write(out, self.health)?;
         write_partitions(out, &self.cluster, &self.needed)?;
         self.warnings(|_| true)
             .chain(self.group_warnings.iter().map(escaped))
@@ -260,6 +261,8 @@ impl Report<'_> {
             "brokers": self.brokers.brokers.iter().map(json::broker).collect::<Value>(),
             "quorum": self.quorum.map(json::quorum),
             "releases": self.releases.as_ref().map(Releases::document),
+            "disks": disks::document(self.health),
+            "cordoned_brokers": Vec::from_iter(self.health.cordoned.iter().map(|id| id.0)),
             "partition_count": self.partitions().count(),
             "unhealthy_partitions": unhealthy.collect::<Value>(),
         })

@@ -20,6 +20,7 @@ pub mod cluster;
 pub mod connect_errors;
 pub mod consume;
 pub mod dev;
+mod disks;
 pub mod dump;
 mod elections;
 mod features;

@@ -7,6 +7,7 @@
 
 mod access;
 mod application_test;
+mod balancing;
 mod conveniences;
 mod elections;
 mod faults;
@@ -27,6 +28,7 @@ mod schema_cli;
 mod scripting;
 mod share_groups;
 mod slow_broker;
+mod tenants;
 mod transactions;
 
 use std::{

@@ -6,8 +6,9 @@
 
 use std::{
     fs,
+    io::Write as _,
     path::Path,
-    process::Command,
+    process::{Command, Stdio},
     thread,
     time::{Duration, Instant},
 };
@@ -18,6 +19,7 @@ use seedlog_test_support::{
     data::now_ms,
     paths,
     raw::{Batch, Connection},
+    shell,
     status::{HTTP, Status, assert_ready, has_condition},
     trio::{PARTITIONS, TOPIC, Trio},
 };
@@ -31,6 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn main() {
     if let Some(root) = std::env::var_os(MOUNTED) {
+        relieve(Path::new(&root));
         name_the_follower(Path::new(&root));
         hand_over(Path::new(&root));
         drain(Path::new(&root));
@@ -60,6 +63,53 @@ fn main() {
         .status()
         .expect("it could be started a moment ago");
     assert!(status.success(), "{status}");
+}
+
+/// Only node 1 has the small disk, and its share of the records would not fit.
+fn relieve(root: &Path) {
+    const RECORDS: usize = 104_000;
+    let (dir, small) = (paths::temp_dir(), root.join("relieved"));
+    let mut trio = Trio::with(dir.path(), 9_000, None, HTTP);
+    (trio.site(1)).configure(&format!("log.dirs={}\n", small.display()));
+    trio.start(&[1, 2, 3]);
+    let address = trio.addresses()[1].to_string();
+    let created = shell::run(
+        &address,
+        "topic create t --partitions 12 --replication-factor 2",
+        b"",
+    );
+    assert!(created.status.success(), "{created:?}");
+
+    let mut producer = shell::command(&address, "produce -t t --key-separator :");
+    let mut producer = producer
+        .stdin(Stdio::piped())
+        .spawn()
+        .expect("the binary exists");
+    let mut input = producer.stdin.take().expect("it is piped");
+    let mut least_free = u64::MAX;
+    for number in 0..RECORDS {
+        writeln!(input, "{number}:{:0985}", 0).expect("the producer runs");
+        // A removed replica's files stay for a minute, so the last part of the disk must take longer than that to fill.
+        if number > RECORDS / 2 && number % 250 == 0 {
+            thread::sleep(Duration::from_secs(1));
+            let volume = rustix::fs::statvfs(root).expect("it is mounted");
+            least_free = least_free.min(volume.f_bavail * volume.f_frsize);
+            assert!(
+                !has_condition(trio.site(1), "disk_full"),
+                "after {number} records"
+            );
+        }
+    }
+    drop(input);
+    assert!(producer.wait().expect("it was started").success());
+
+    let consumed = shell::run(&address, "consume -t t --from-beginning -e", b"");
+    assert_eq!(consumed.stdout.len(), RECORDS * 986);
+    println!(
+        "the balancer relieves a filling disk, of which at least {least_free} bytes stay free"
+    );
+    drop(trio);
+    fs::remove_dir_all(small).expect("the node has stopped");
 }
 
 /// Only node 1 has the small disk, and only a partition that it follows is written to.

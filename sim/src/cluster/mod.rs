@@ -59,6 +59,7 @@ mod taps;
 mod tiered_recovery;
 mod topic_incarnations;
 mod transfers;
+mod volumes;
 
 pub use client_side::ClientId;
 pub use tally::{CONSEQUENCES, FaultTally, Tally};
@@ -104,6 +105,7 @@ pub struct Cluster {
     exchanges: exchanges::Exchanges,
     memory_replay: memory_replay::MemoryReplay,
     disasters: disasters::Disasters,
+    volumes: volumes::Volumes,
     rare: rare::RareTriggers,
     request_faults: requests::RequestFaults,
     phase: Phase,
@@ -194,6 +196,7 @@ impl Cluster {
             exchanges: exchanges::Exchanges::default(),
             memory_replay: memory_replay::MemoryReplay::new(streams.stream("memory-replay")),
             disasters: disasters::Disasters::default(),
+            volumes: volumes::Volumes::default(),
             rare: rare::RareTriggers::default(),
             request_faults: requests::RequestFaults::default(),
             phase: Phase::SetUp,

@@ -114,6 +114,7 @@ impl Cluster {
         } else {
             host.spins = (now, 0);
         }
+        self.report_volumes();
         self.feed(node, Call::Timeout);
     }
 

@@ -19,6 +19,8 @@ pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
     if failed(cluster) || !cluster.checkers().model().is_whole() {
         return;
     }
+    // Replica counts end even only where the disks allow it.
+    cluster.enlarge_volumes();
     let audits: BTreeMap<_, _> = scenario.plan.audits().collect();
     for (audit, partition_ref) in audits {
         let auditor = cluster.audit(audit, partition_ref, true);

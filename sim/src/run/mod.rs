@@ -191,6 +191,7 @@ fn build(scenario: &Scenario, streams: Streams, factory: &NodeFactory, watch: &W
         cluster.send_stale_twins();
     }
     cluster.set_budget(scenario.budget);
+    cluster.size_volumes(&scenario.volumes);
     if scenario.is_strict() {
         cluster.enforce_fault_budget(scenario.compares_clocks());
     }
@@ -245,7 +246,13 @@ fn work(cluster: &mut Cluster, scenario: &Scenario, streams: Streams, targets: &
         for _ in 0..producers.count {
             number += 1;
             let stream = streams.numbered("producer", u64::from(number));
-            let profile = profile(producers, targets, by_id);
+            let halvings = if scenario.volumes.is_empty() {
+                0
+            } else {
+                number - 1
+            };
+            let own = &targets[..targets.len().div_ceil(1 << halvings)];
+            let profile = profile(producers, own, by_id);
             let producer = Producer::new(number, scenario.nodes(), profile, stream);
             cluster.add_client(Box::new(producer));
         }

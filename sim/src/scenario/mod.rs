@@ -89,6 +89,8 @@ pub struct Scenario {
     /// Nodes that start later: a new broker, or one that duplicates another node's id.
     late: Vec<Option<usize>>,
     racks: Vec<String>,
+    /// See [`Self::skewed_on_volumes`].
+    pub(crate) volumes: Vec<u64>,
     pub(crate) properties: BTreeMap<String, String>,
     /// Properties of single brokers.
     own_properties: BTreeMap<usize, BTreeMap<String, String>>,
@@ -123,6 +125,7 @@ impl Scenario {
             voters: None,
             late: Vec::new(),
             racks: Vec::new(),
+            volumes: Vec::new(),
             properties: BTreeMap::new(),
             own_properties: BTreeMap::new(),
             topics: Vec::new(),
@@ -196,6 +199,19 @@ impl Scenario {
     #[must_use]
     pub fn racks(mut self, racks: &[&str]) -> Self {
         self.racks = racks.iter().map(|rack| (*rack).to_owned()).collect();
+        self
+    }
+
+    /// Gives each node a volume, in percent of one copy of all records, and makes the partitions unequal: each producer writes to half
+    /// of the partitions of the one before it.
+    ///
+    /// # Panics
+    ///
+    /// Panics unless there is one size for each node.
+    #[must_use]
+    pub fn skewed_on_volumes(mut self, percents: &[u64]) -> Self {
+        assert_eq!(percents.len(), self.nodes(), "each node has a volume");
+        self.volumes = percents.to_vec();
         self
     }
 

@@ -81,7 +81,7 @@ settings! {
     pub REPLICA_SOCKET_TIMEOUT_MS: i64 = key("replica.socket.timeout.ms", Int, Some("30000"), Any, ReadOnly, "Timeout of follower requests."),
     known("replication.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly),
     known("replication.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly),
-    pub SEEDLOG_BALANCE_AUTO_ENABLE: bool = key("seedlog.balance.auto.enable", Boolean, None, Any, ClusterWide, "Whether the controller rebalances when a broker joins or is decommissioned. Unset means true in a new cluster and false in an upgraded one.").internal(),
+    pub SEEDLOG_BALANCE_AUTO_ENABLE: bool = key("seedlog.balance.auto.enable", Boolean, None, Any, ClusterWide, "Whether the controller rebalances when a broker joins or is decommissioned, or a disk fills. Unset means true in a new cluster and false in an upgraded one.").internal(),
     pub SEEDLOG_BALANCE_MAX_MOVES_PER_BROKER: i64 = key("seedlog.balance.max.moves.per.broker", Int, Some("8"), AtLeast(1), ClusterWide, "The most replicas that the balancer moves to one broker at a time.").internal(),
     pub SEEDLOG_BALANCE_THROTTLED_RATE: i64 = key("seedlog.balance.throttled.rate", Long, Some("52428800"), AtLeast(1), ClusterWide, "Bytes per second that a broker sends, and that it fetches, for the balancer's moves.").internal(),
     pub SEEDLOG_CLOCK_JUMP_WAIT_MS: i64 = key("seedlog.clock.jump.wait.ms", Long, Some("3600000"), AtLeast(0), ClusterWide, "How long expiry waits for a majority of all nodes to confirm the time, after a clock jumps ahead or while half of them are down.").internal(),

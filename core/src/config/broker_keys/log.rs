@@ -3,13 +3,19 @@
 use crate::config::{
     check::Check::{Any, AnyList, AtLeast, Between, GzipLevel, ListOf, OneOf, Ratio},
     key::{
-        KeepRule,
+        Gate, KeepRule,
         UpdateMode::{ClusterWide, PerBroker, ReadOnly},
         key, known,
     },
     kind::ConfigType::{Boolean, Class, Double, Int, List, Long, String},
     setting::{Text, settings},
     topic_keys::DURABLE_FLUSH_MESSAGES,
+};
+
+/// A controller of an earlier release would not enforce them.
+const TOPIC_RULES: Gate = Gate {
+    subject: "rules for topics",
+    level: 9,
 };
 
 settings! {
@@ -22,7 +28,7 @@ settings! {
     pub COMPRESSION_LZ4_LEVEL: i64 = key("compression.lz4.level", Int, Some("9"), Between(1, 17), ClusterWide, "The default of the topic config of the same name.").without_effect(),
     pub COMPRESSION_TYPE: Text = key("compression.type", String, Some("producer"), OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), ClusterWide, "The default of the topic config of the same name."),
     pub COMPRESSION_ZSTD_LEVEL: i64 = key("compression.zstd.level", Int, Some("3"), Between(-131_072, 22), ClusterWide, "The default of the topic config of the same name."),
-    known("cordoned.log.dirs", List, Some(""), AnyList { empty: true }, PerBroker),
+    pub CORDONED_LOG_DIRS: Text = key("cordoned.log.dirs", List, Some(""), AnyList { empty: true }, PerBroker, "The log directory, or *, to give this broker no new replicas."),
     pub CREATE_TOPIC_POLICY_CLASS_NAME: Text = known("create.topic.policy.class.name", Class, None, Any, ReadOnly),
     pub DEFAULT_REPLICATION_FACTOR: i64 = key("default.replication.factor", Int, Some("1"), Any, ReadOnly, "Default replication factor of new topics. In a new cluster of three brokers, unset means 3.").keeps(KeepRule::Larger),
     pub DELETE_TOPIC_ENABLE: bool = key("delete.topic.enable", Boolean, Some("true"), Any, ReadOnly, "Whether topics can be deleted.").keeps(KeepRule::False),
@@ -77,6 +83,10 @@ settings! {
     pub SEEDLOG_LOG_DIR_IGNORES_CASE: bool = key("seedlog.log.dir.ignores.case", Boolean, Some("false"), Any, ReadOnly, "Whether topic names that differ only in case are rejected; set at startup if the log directory's file system ignores case.").internal(),
     pub SEEDLOG_SCRUB_BYTES_PER_SECOND: i64 = key("seedlog.scrub.bytes.per.second", Long, Some("4194304"), AtLeast(0), ClusterWide, "How fast the background scrub reads the logs; 0 turns it off.").internal(),
     pub SEEDLOG_SCRUB_INTERVAL_MS: i64 = key("seedlog.scrub.interval.ms", Long, Some("600000"), AtLeast(100), ReadOnly, "The pause between two rounds of the scrub over all logs.").internal(),
+    pub SEEDLOG_TOPIC_RULE_MAX_PARTITIONS: i64 = key("seedlog.topic.rule.max.partitions", Int, None, AtLeast(1), ClusterWide, "The most partitions that a topic may be given.").internal().gated(TOPIC_RULES),
+    pub SEEDLOG_TOPIC_RULE_MAX_RETENTION_MS: i64 = key("seedlog.topic.rule.max.retention.ms", Long, None, AtLeast(1), ClusterWide, "The longest retention that a topic may be given, unless it is only compacted.").internal().gated(TOPIC_RULES),
+    pub SEEDLOG_TOPIC_RULE_MIN_INSYNC_REPLICAS: i64 = key("seedlog.topic.rule.min.insync.replicas", Int, None, AtLeast(1), ClusterWide, "The lowest min.insync.replicas that a topic may be given.").internal().gated(TOPIC_RULES),
+    pub SEEDLOG_TOPIC_RULE_MIN_REPLICATION_FACTOR: i64 = key("seedlog.topic.rule.min.replication.factor", Int, None, AtLeast(1), ClusterWide, "The lowest replication factor that a topic may be given.").internal().gated(TOPIC_RULES),
     pub UNCLEAN_LEADER_ELECTION_ENABLE: bool = key("unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide, "The default of the topic config of the same name."),
     pub UNCLEAN_LEADER_ELECTION_INTERVAL_MS: i64 = key("unclean.leader.election.interval.ms", Long, Some("300000"), AtLeast(1), ReadOnly, "Interval between unclean election attempts for topics that allow them.").internal(),
 }

@@ -1,11 +1,16 @@
 //! The operator's commands to the balancer.
 
+use std::collections::VecDeque;
+
 use super::{
     Balancer, awaited_broker, begin_automatic_rebalance, is_active, is_automatic,
-    moves_in_progress, name, plan::Plan,
+    moves_in_progress, name,
+    plan::{Plan, Purpose},
+    slices::Sliced,
 };
 use crate::{
     controller::{
+        Ticket,
         decide::{Decision, DecisionContext},
         image::MetadataImage,
         records::BalancingV1,
@@ -14,26 +19,64 @@ use crate::{
     protocol::balancing::{BalanceCommand, BalanceReport, PlannedMove},
 };
 
+/// The error is the reason why the command cannot work.
+type Outcome = Result<Decision<BalanceReport>, String>;
+
+/// The commands that wait for their plans, or behind one that does.
+#[derive(Debug, Default)]
+pub(super) struct Commands {
+    queue: VecDeque<(Ticket, BalanceCommand)>,
+    /// The plan of the first.
+    plan: Option<Sliced<Plan>>,
+}
+
+impl Commands {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+}
+
 impl Balancer {
-    /// Changes the goals. The error is the reason why the command cannot work. Repeating a command is harmless.
+    pub(in crate::controller) fn queue(&mut self, ticket: Ticket, command: BalanceCommand) {
+        self.commands.queue.push_back((ticket, command));
+    }
+
+    /// Works on the first command, and returns its outcome once it has one.
+    pub(in crate::controller) fn poll_command(
+        &mut self,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+    ) -> Option<(Ticket, Outcome)> {
+        let (ticket, command) = *self.commands.queue.front()?;
+        let outcome = self.command(image, context, command).transpose()?;
+        self.commands.queue.pop_front();
+        self.commands.plan = None;
+        Some((ticket, outcome))
+    }
+
+    pub(in crate::controller) fn into_tickets(self) -> impl Iterator<Item = Ticket> {
+        self.commands.queue.into_iter().map(|(ticket, _)| ticket)
+    }
+
+    /// Changes the goals, or returns `None` until the command's plan is whole. Repeating a command is harmless.
     #[deny(
         clippy::wildcard_enum_match_arm,
         clippy::match_wildcard_for_single_variants
     )]
-    pub(in crate::controller) fn command(
+    fn command(
         &mut self,
         image: &MetadataImage,
         context: &DecisionContext<'_>,
         command: BalanceCommand,
-    ) -> Result<Decision<BalanceReport>, String> {
+    ) -> Result<Option<Decision<BalanceReport>>, String> {
         self.review_automatic_run(image, context);
         let mut goals = image.balancing().clone();
         let (include_manual, dry_run) = match command {
             BalanceCommand::Status => {
                 if self.plan.is_none() {
-                    self.plan = Some(Plan::new(image, context, &goals, false));
+                    self.plan = self.plan_slice(image, context, &goals);
                 }
-                return Ok(Decision::reply_only(self.status(image)));
+                return Ok((self.plan.as_ref()).map(|_| Decision::reply_only(self.status(image))));
             }
             BalanceCommand::Rebalance {
                 include_manual,
@@ -61,10 +104,8 @@ impl Balancer {
             BalanceCommand::CancelRebalance => {
                 goals.is_rebalancing = false;
                 goals.joining.clear();
-                return Ok(Decision {
-                    records: vec![goals.into()],
-                    reply: BalanceReport::default(),
-                });
+                self.is_relieving = false;
+                return Ok(Some(cancellation(goals)));
             }
             BalanceCommand::CancelDecommission { broker } => {
                 if image.is_draining(broker) {
@@ -73,15 +114,21 @@ impl Balancer {
                 } else if image.broker(broker).is_none() {
                     return Err(format!("broker {broker} is not registered"));
                 }
-                return Ok(Decision {
-                    records: vec![goals.into()],
-                    reply: BalanceReport::default(),
-                });
+                return Ok(Some(cancellation(goals)));
             }
             _ => return Err("unknown command".to_owned()),
         };
-        let plan = Plan::new(image, context, &goals, include_manual);
-        if let Some(obstacle) = plan.obstacle {
+
+        let purpose = Purpose {
+            goals: &goals,
+            include_manual,
+            relieves_disks: false,
+        };
+        let begin = || Plan::begin(image, context, &self.loads, purpose);
+        let Some(plan) = self.commands.plan.get_or_insert_with(begin).advance() else {
+            return Ok(None);
+        };
+        if let Some(obstacle) = plan.obstacle(image) {
             return Err(obstacle);
         }
         let reply = self.preview(image, plan);
@@ -90,16 +137,20 @@ impl Balancer {
             records.extend(image.release_manual());
         }
         records.push(goals.into());
-        Ok(Decision { records, reply }.unless(dry_run))
+        Ok(Some(Decision { records, reply }.unless(dry_run)))
     }
 
     fn preview(&self, image: &MetadataImage, plan: Plan) -> BalanceReport {
         let mut reply = self.status(image);
         (reply.queued, reply.obstacle) = (plan.moves.len(), None);
+        for (broker, before, after) in plan.disks {
+            reply.disks_before.push((broker, before));
+            reply.disks_after.push((broker, after));
+        }
         let listed = plan.moves.into_iter().take(BalanceReport::MOVES_MAX);
-        reply
-            .moves
-            .extend(listed.map(|it| PlannedMove::new(name(image, it.key), it.from, it.to)));
+        reply.moves.extend(
+            listed.filter_map(|it| Some(PlannedMove::new(name(image, it.key)?, it.from, it.to))),
+        );
         reply
             .moves
             .sort_by(|one, other| one.partition.cmp(&other.partition));
@@ -112,7 +163,7 @@ impl Balancer {
             let broker = awaited_broker(image, partition)?;
             Some(format!(
                 "{} waits for broker {broker}, which is down; start it or decommission it",
-                name(image, key)
+                name(image, key)?
             ))
         });
         let mut report = BalanceReport::default();
@@ -122,8 +173,15 @@ impl Balancer {
         report.manual = image.manual_count();
         report.registered = image.brokers().keys().copied().collect();
         report.draining = image.balancing().draining.clone();
-        report.obstacle = plan.and_then(|plan| plan.obstacle.clone()).or(blocked);
+        report.obstacle = plan.and_then(|plan| plan.obstacle(image)).or(blocked);
         report
+    }
+}
+
+fn cancellation(goals: BalancingV1) -> Decision<BalanceReport> {
+    Decision {
+        records: vec![goals.into()],
+        reply: BalanceReport::default(),
     }
 }
 

@@ -4,24 +4,41 @@
 //! A requested rebalance is `is_rebalancing`. An automatic one lasts while an active broker is `joining`, and moves no partition that
 //! has one replica: nobody has said that the new broker will stay.
 //!
-//! The balancer runs after metadata changes and has no timer while it has nothing to do.
+//! A disk that is nearly full, or much fuller than another, starts a *relief*: a run that moves only bytes. That is no goal in the
+//! metadata, since the brokers' reports show it to a new controller too.
+//!
+//! The balancer runs after metadata changes and those reports, and has no timer while it has nothing to do.
 
 mod commands;
 mod growth;
 mod handovers;
 mod layout;
+mod loads;
 mod plan;
+mod reports;
+mod slices;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::growth::internal_partitions_to_grow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::{handovers::Handovers, plan::Plan};
+use self::{
+    commands::Commands,
+    handovers::Handovers,
+    loads::Loads,
+    plan::{Plan, Purpose, bytes_being_copied},
+    slices::Sliced,
+};
+pub(crate) use self::{
+    growth::internal_partitions_to_grow,
+    loads::{NEARLY_FULL_PERCENT, RELIEVED_PERCENT},
+};
 use super::{
     Capability,
     decide::{DecisionContext, complete_reassignments, start_move, unregister_broker},
-    image::{BrokerImage, MetadataImage, NO_LEADER, PartitionImage, without},
+    image::{
+        BrokerImage, MetadataImage, NO_LEADER, PartitionImage, published::is_cordoned, without,
+    },
     records::{BalancingV1, Record},
 };
 use crate::{
@@ -33,12 +50,19 @@ use crate::{
 
 /// Metadata changes within this time share one step.
 const STEP_DELAY_MS: u64 = 100;
+/// The pause between two slices of a plan.
+const SLICE_DELAY_MS: u64 = 1;
 /// How long a drained broker stays fenced before it is unregistered, so that it can finish its shutdown.
 const UNREGISTER_DELAY_MS: u64 = 5_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Balancer {
     pub(super) handovers: Handovers,
+    commands: Commands,
+    loads: Loads,
+    is_relieving: bool,
+    /// When a report may next start a relief, or retry a goal that lacked disk space.
+    review_at: Instant,
     /// Whether the last step found an automatic rebalance in progress.
     is_automatic_run: bool,
     /// Reassignments that may have become ready to complete.
@@ -49,10 +73,13 @@ pub(super) struct Balancer {
     may_grow: bool,
     /// `None` once the goals have changed.
     plan: Option<Plan>,
+    /// The plan that will replace it. No move starts meanwhile.
+    next_plan: Option<Sliced<Plan>>,
     /// Whether the image changed in a way that may give a step something to do.
     is_dirty: bool,
     step_at: Option<Instant>,
     complete_at: Option<Instant>,
+    command_at: Option<Instant>,
     unregister_at: BTreeMap<NodeId, Instant>,
 }
 
@@ -101,10 +128,11 @@ impl Balancer {
                 self.changed
                     .extend(image.reassignments().map(|(key, _)| key));
                 if goals.joining.contains(&change.broker_id) {
-                    self.plan = None;
+                    self.drop_plan();
                 }
             }
-            Record::Balancing(_) | Record::ManualAssignment(_) => self.plan = None,
+            Record::Balancing(_) | Record::ManualAssignment(_) => self.drop_plan(),
+            Record::RemoveTopic(topic) => self.loads.forget_topic(topic.topic_id),
             // These are frequent and move no replica. While a goal is out of reach, each would cause a new plan.
             Record::NoOp(_)
             | Record::Acl(_)
@@ -125,8 +153,33 @@ impl Balancer {
         self.is_dirty = true;
     }
 
+    fn drop_plan(&mut self) {
+        (self.plan, self.next_plan) = (None, None);
+    }
+
+    /// Runs a slice of the next plan, and returns that once it is whole.
+    fn plan_slice(
+        &mut self,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+        goals: &BalancingV1,
+    ) -> Option<Plan> {
+        let purpose = Purpose {
+            goals,
+            include_manual: false,
+            relieves_disks: self.is_relieving,
+        };
+        let begin = || Plan::begin(image, context, &self.loads, purpose);
+        let plan = self.next_plan.get_or_insert_with(begin).advance()?;
+        self.next_plan = None;
+        Some(plan)
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.complete_at.into_iter().chain(self.next_step()).min()
+        [self.complete_at, self.command_at, self.next_step()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn next_step(&self) -> Option<Instant> {
@@ -139,7 +192,10 @@ impl Balancer {
 
     fn is_done(&self, goals: &BalancingV1) -> bool {
         let drained = self.plan.as_ref().map_or(0, |plan| plan.drained.len());
-        !goals.is_rebalancing && !self.is_automatic_run && drained == goals.draining.len()
+        !goals.is_rebalancing
+            && !self.is_automatic_run
+            && !self.is_relieving
+            && drained == goals.draining.len()
     }
 
     /// Returns the records that belong in the same batch as this turn's decisions.
@@ -176,12 +232,15 @@ impl Balancer {
     /// Sets the timers at the end of a turn.
     pub(super) fn schedule(&mut self, now: Instant, image: &MetadataImage) {
         let goals = image.balancing();
-        let has_goal =
-            goals.is_rebalancing || !goals.joining.is_empty() || !goals.draining.is_empty();
+        let has_goal = goals.is_rebalancing
+            || self.is_relieving
+            || !goals.joining.is_empty()
+            || !goals.draining.is_empty();
         if std::mem::take(&mut self.is_dirty) && has_goal && self.step_at.is_none() {
             self.step_at = Some(now.plus_millis(STEP_DELAY_MS));
         }
         self.complete_at = (!self.changed.is_empty()).then_some(now);
+        self.command_at = (!self.commands.is_empty()).then(|| now.plus_millis(SLICE_DELAY_MS));
     }
 
     /// Takes the next step towards the goals, if one is due.
@@ -198,31 +257,14 @@ impl Balancer {
         let mut goals = image.balancing().clone();
         goals.joining.retain(|id| image.broker(*id).is_some());
         self.review_automatic_run(image, context);
-        let mut records = self.start_moves(image, context);
-        let is_handing_over = !self.handovers.is_idle(image);
-        let is_moving = || {
-            is_handing_over
-                || moves_in_progress(image)
-                    .any(|(_, partition)| awaited_broker(image, partition).is_none())
-        };
-        if records.is_empty() && !self.is_done(&goals) && (self.plan.is_none() || !is_moving()) {
-            let plan = Plan::new(image, context, &goals, false);
-            if (goals.is_rebalancing || self.is_automatic_run)
-                && plan.moves.is_empty()
-                && !is_handing_over
-                && moves_in_progress(image).next().is_none()
-            {
-                (goals.is_rebalancing, self.is_automatic_run) = (false, false);
-                // Brokers that are down were left out of the plan.
-                goals.joining = image
-                    .brokers()
-                    .keys()
-                    .copied()
-                    .filter(|id| !is_active(image, *id))
-                    .collect();
-            }
-            self.plan = Some(plan);
-            records = self.start_moves(image, context);
+
+        let mut records = Vec::new();
+        if self.loads.is_complete(now) {
+            records = self.pursue(image, context, &mut goals);
+            self.step_at = (self.next_plan.as_ref()).map(|_| now.plus_millis(SLICE_DELAY_MS));
+        } else {
+            // Partitions of unknown size would seem to fit anywhere.
+            self.is_dirty = true;
         }
         for broker in self.retired(now, image) {
             records.extend(unregister_broker(image, context, broker).unwrap_or_default());
@@ -234,18 +276,56 @@ impl Balancer {
         records
     }
 
+    /// Starts planned moves, or plans anew once they have ended. A run ends with a plan that has no moves.
+    fn pursue(
+        &mut self,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+        goals: &mut BalancingV1,
+    ) -> Vec<Record> {
+        let records = self.start_moves(image, context);
+        let is_handing_over = !self.handovers.is_idle(image);
+        let is_moving = || {
+            is_handing_over
+                || moves_in_progress(image)
+                    .any(|(_, partition)| awaited_broker(image, partition).is_none())
+        };
+        let wants_plan = self.next_plan.is_some()
+            || records.is_empty() && !self.is_done(goals) && (self.plan.is_none() || !is_moving());
+        let Some(plan) = wants_plan
+            .then(|| self.plan_slice(image, context, goals))
+            .flatten()
+        else {
+            return records;
+        };
+
+        let has_ended =
+            plan.moves.is_empty() && !is_handing_over && moves_in_progress(image).next().is_none();
+        self.is_relieving &= !has_ended;
+        if has_ended && (goals.is_rebalancing || self.is_automatic_run) {
+            (goals.is_rebalancing, self.is_automatic_run) = (false, false);
+            // Brokers that are down were left out of the plan.
+            let brokers = image.brokers().keys().copied();
+            goals.joining = brokers.filter(|id| !is_active(image, *id)).collect();
+        }
+        self.plan = Some(plan);
+        self.start_moves(image, context)
+    }
+
     /// An automatic rebalance also begins and ends with a setting or a fencing, which leave the goals as they are.
     fn review_automatic_run(&mut self, image: &MetadataImage, context: &DecisionContext<'_>) {
         let is_running = rebalances_automatically(image, context, image.balancing());
-        if std::mem::replace(&mut self.is_automatic_run, is_running) != is_running {
-            self.plan = None;
+        let ends_relief = self.is_relieving && !is_automatic(image, context);
+        self.is_relieving &= !ends_relief;
+        if std::mem::replace(&mut self.is_automatic_run, is_running) != is_running || ends_relief {
+            self.drop_plan();
         }
     }
 
-    /// Starts the planned moves whose destinations are up and have a free slot.
+    /// Starts the planned moves whose destinations are up and have a free slot. Drops those that no longer fit there.
     fn start_moves(&mut self, image: &MetadataImage, context: &DecisionContext<'_>) -> Vec<Record> {
         let mut records = Vec::new();
-        let Some(plan) = &mut self.plan else {
+        let (Some(plan), None) = (&mut self.plan, &self.next_plan) else {
             return records;
         };
         let slots = context
@@ -258,6 +338,8 @@ impl Balancer {
                 *incoming.entry(broker).or_default() += 1;
             }
         }
+        let mut copying = bytes_being_copied(image, &self.loads);
+
         plan.moves.retain(|planned| {
             let added = || planned.to.iter().filter(|id| !planned.from.contains(id));
             let is_busy = |id: &NodeId| {
@@ -277,6 +359,16 @@ impl Balancer {
             if partition.leader == NO_LEADER {
                 return true;
             }
+
+            let bytes = self.loads.of(planned.key).bytes;
+            let total = |id: &NodeId| bytes.saturating_add(copying.get(id).copied().unwrap_or(0));
+            let totals = Vec::from_iter(added().map(|id| (*id, total(id))));
+            if (totals.iter())
+                .any(|(id, total)| is_cordoned(image, *id) || !self.loads.fits(*id, *total))
+            {
+                return false;
+            }
+            copying.extend(totals);
             for broker in added() {
                 *incoming.entry(*broker).or_default() += 1;
             }
@@ -363,17 +455,10 @@ fn is_automatic(image: &MetadataImage, context: &DecisionContext<'_>) -> bool {
     set.unwrap_or_else(|| image.balancing().is_automatic)
 }
 
-fn name(
-    image: &MetadataImage,
-    TopicIdPartition {
-        topic_id,
-        partition,
-    }: TopicIdPartition,
-) -> TopicPartition {
-    let topic = image
-        .topic_by_id(topic_id)
-        .expect("the key is from this image")
-        .name()
-        .clone();
-    TopicPartition { topic, partition }
+/// Returns `None` if the topic is gone.
+fn name(image: &MetadataImage, key: TopicIdPartition) -> Option<TopicPartition> {
+    Some(TopicPartition {
+        topic: image.topic_by_id(key.topic_id)?.name().clone(),
+        partition: key.partition,
+    })
 }

@@ -9,6 +9,7 @@ use super::{
     replication_defaults::keep_min_isr,
     security_configs::SecuredListeners,
     topic_name::invalid_topic_name,
+    topic_rules::{RULE_PREFIX, check_new_configs},
 };
 use crate::{
     config::{
@@ -281,17 +282,18 @@ fn check_topic(
     }
     validate_topic_overrides(&context.layers(image), configs)
         .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.message()))?;
-    if image.topic(name).is_none() {
+    let Some(topic) = image.topic(name) else {
         let message = format!("The topic '{name}' does not exist.");
         return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
-    }
+    };
     if records
         .iter()
         .any(|it| mirrors::is_mirrored(it.name.as_str()))
     {
         mirrors::require_writable(image, name)?;
     }
-    check_topic_features(image, name, configs)
+    check_topic_features(image, name, configs)?;
+    check_new_configs(image, context, topic, configs)
 }
 
 /// Checks that the cluster has the features that a topic's configs need.
@@ -347,6 +349,7 @@ fn check_broker(
     let stored = broker.map_or_else(|| layers.cluster_default(), |_| layers.per_broker());
     for record in records {
         secured.check(record, stored.get(&record.name))?;
+        check_applies(image, broker, record)?;
     }
     // With eligible leader replicas the min ISR must be one number that every node knows.
     let min_isr = records
@@ -370,4 +373,21 @@ fn check_broker(
         return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message));
     }
     Ok(())
+}
+
+/// Rejects a broker config that only some controllers would apply.
+fn check_applies(
+    image: &MetadataImage,
+    broker: Option<NodeId>,
+    record: &ConfigV1,
+) -> Result<(), ApiError> {
+    let invalid = |message: String| ApiError::new(ErrorCode::InvalidConfig, message);
+    let Some(key) = broker_key(&record.name).filter(|_| record.value.is_some()) else {
+        return Ok(());
+    };
+    if broker.is_some() && key.name().starts_with(RULE_PREFIX) {
+        let message = format!("{} can be set only for the whole cluster.", key.name());
+        return Err(invalid(message));
+    }
+    (key.gate()).map_or(Ok(()), |gate| image.pass_gate(gate).map_err(invalid))
 }

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use rand::Rng;
 
 use super::{
-    ApiError, Decision, RECORDS_PER_REQUEST_MAX,
+    ApiError, Decision, DecisionContext, RECORDS_PER_REQUEST_MAX,
     partitions::{check_assignment, partition_record},
     placement::Placer,
+    topic_rules::{TopicShape, check_rules},
 };
 use crate::{
     controller::{
@@ -24,6 +25,7 @@ use crate::{
 /// Adds partitions to existing topics; each topic succeeds or fails independently.
 pub(crate) fn create_partitions(
     image: &MetadataImage,
+    context: &DecisionContext<'_>,
     rng: &mut dyn Rng,
     request: &CreatePartitionsRequestData,
 ) -> Decision<CreatePartitionsResponseData> {
@@ -58,7 +60,7 @@ pub(crate) fn create_partitions(
     {
         let room = RECORDS_PER_REQUEST_MAX.saturating_sub(records.len());
         let added = super::mirrors::require_writable(image, topic.name.as_str())
-            .and_then(|()| add_partitions(image, rng, topic, room))
+            .and_then(|()| add_partitions(image, context, rng, topic, room))
             .map(|added| records.extend(added));
         results.push(result(topic.name.as_str(), added));
     }
@@ -81,6 +83,7 @@ fn result(name: &str, outcome: Result<(), ApiError>) -> CreatePartitionsTopicRes
 
 pub(super) fn add_partitions(
     image: &MetadataImage,
+    context: &DecisionContext<'_>,
     rng: &mut dyn Rng,
     request: &CreatePartitionsTopic,
     room: usize,
@@ -110,10 +113,14 @@ pub(super) fn add_partitions(
         let message = format!("One request can add at most {RECORDS_PER_REQUEST_MAX} partitions.");
         return Err(ApiError::new(ErrorCode::UnknownServerError, message));
     }
-    let factor = topic
-        .partitions()
-        .first()
-        .map_or(0, |partition| partition.target_replicas().len());
+    let before = TopicShape::of(image, topic);
+    let after = TopicShape {
+        partitions: usize::try_from(request.count).unwrap_or(0),
+        ..before
+    };
+    check_rules(&context.layers(image), name, Some(before), after)?;
+
+    let factor = before.replication_factor;
     let first = topic.partition_count();
     let numbers = first..first.saturating_add(additional);
     match &request.assignments {

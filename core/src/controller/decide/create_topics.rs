@@ -10,6 +10,7 @@ use super::{
     partitions::{check_assignment, partition_record},
     placement::Placer,
     topic_name::{METADATA_TOPIC_NAME, case_collision, invalid_topic_name},
+    topic_rules::{TopicShape, check_rules},
 };
 use crate::{
     config::{OverrideMap, topic_keys, validate_topic_overrides},
@@ -177,12 +178,17 @@ impl Creation<'_> {
         } else {
             self.assign(topic, topic_id)?
         };
-        let replication_factor = match partitions.first() {
-            Some(Record::Partition(first)) => {
-                i16::try_from(first.replicas.len()).unwrap_or(i16::MAX)
-            }
-            _ => 0,
+        let shape = TopicShape {
+            partitions: partitions.len(),
+            replication_factor: match partitions.first() {
+                Some(Record::Partition(first)) => first.replicas.len(),
+                _ => 0,
+            },
+            configs: &configs.overrides,
         };
+        check_rules(&self.context.layers(self.image), name, None, shape)?;
+
+        let replication_factor = i16::try_from(shape.replication_factor).unwrap_or(i16::MAX);
         let result = CreatableTopicResult {
             name: topic.name.clone(),
             topic_id: wire_uuid(topic_id),

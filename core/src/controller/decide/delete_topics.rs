@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ApiError, Decision, DecisionContext, RECORDS_PER_REQUEST_MAX};
+use super::{
+    ApiError, Decision, DecisionContext, RECORDS_PER_REQUEST_MAX, topic_rules::require_unprotected,
+};
 use crate::{
     controller::{
         image::MetadataImage,
@@ -44,26 +46,32 @@ pub(crate) fn delete_topics(
     }
     let mut records = Vec::with_capacity(deletion.topics.len());
     for (topic_id, name) in std::mem::take(&mut deletion.topics) {
-        if registry::owns(&context.layers(image), &name) {
-            let message = format!(
-                "The schema registry would reuse its ids; remove {} first.",
-                registry::LISTENER
-            );
-            deletion.report(
-                Some(&name),
-                topic_id,
-                Some(&ApiError::new(ErrorCode::PolicyViolation, message)),
-            );
-            continue;
+        let error = check_deletable(image, context, &name).err();
+        if error.is_none() {
+            records.push(RemoveTopicV1 { topic_id }.into());
         }
-        records.push(RemoveTopicV1 { topic_id }.into());
-        deletion.report(Some(&name), topic_id, None);
+        deletion.report(Some(&name), topic_id, error.as_ref());
     }
     let reply = DeleteTopicsResponseData {
         responses: deletion.responses,
         ..DeleteTopicsResponseData::default()
     };
     Decision { records, reply }
+}
+
+fn check_deletable(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    name: &str,
+) -> Result<(), ApiError> {
+    if registry::owns(&context.layers(image), name) {
+        let message = format!(
+            "The schema registry would reuse its ids; remove {} first.",
+            registry::LISTENER
+        );
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
+    require_unprotected(image, name)
 }
 
 fn reject_all(

@@ -12,6 +12,7 @@ use super::{
     create_topics, is_internal_topic, link_acls,
     links::invalid,
     min_isr::{MIN_INSYNC_REPLICAS, clear_outdated_elr},
+    topic_rules,
 };
 use crate::{
     config::{ConfigKey, OverrideMap, topic_key, validate_topic_overrides},
@@ -229,7 +230,13 @@ pub(crate) fn sync_topic(
             assignments: None,
             ..Default::default()
         };
-        records.extend(add_partitions(image, rng, &request, TOPIC_PARTITIONS_MAX)?);
+        records.extend(add_partitions(
+            image,
+            context,
+            rng,
+            &request,
+            TOPIC_PARTITIONS_MAX,
+        )?);
         mark_partitions(&mut records, mirror.clone(), source);
     }
     Ok(records)
@@ -274,6 +281,7 @@ fn create(
     }));
     let (mut records, mut rest) = (Vec::<Record>::new(), Cow::Borrowed(image));
     if let Some(old) = image.topic(&source.name) {
+        topic_rules::require_unprotected(image, &source.name)?;
         let factor = old
             .partitions()
             .first()
@@ -387,6 +395,8 @@ fn update_configs(
         new.extend(wanted);
         validate_topic_overrides(&context.layers(image), &new)
             .map_err(|error| invalid(error.message()))?;
+        let topic = image.topic(&source.name).expect("the mirror exists");
+        topic_rules::check_new_configs(image, context, topic, &new)?;
     }
     Ok(records.into_iter().map(Record::from).collect())
 }

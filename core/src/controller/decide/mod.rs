@@ -37,6 +37,7 @@ pub(crate) mod replication_defaults;
 pub(crate) mod security_configs;
 mod sweep;
 mod topic_name;
+mod topic_rules;
 mod unregister;
 mod update_features;
 
@@ -58,6 +59,7 @@ pub(crate) use self::{
 pub(crate) use self::{
     auto_create::{creatable, min_isr_setting},
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, case_collision},
+    topic_rules::is_protected,
 };
 
 pub(super) use self::{

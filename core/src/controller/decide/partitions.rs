@@ -4,7 +4,7 @@ use super::{ApiError, ErrorCode};
 use crate::{
     controller::{
         Capability,
-        image::{MetadataImage, PartitionImage},
+        image::{MetadataImage, PartitionImage, published::is_cordoned},
         records::{PartitionV1, Record},
     },
     ids::{Epoch, NodeId, Uuid},
@@ -34,6 +34,11 @@ pub(super) fn check_assignment(
         if image.is_draining(NodeId(broker)) {
             return reject(format!(
                 "The manual partition assignment includes broker {broker}, which is being decommissioned."
+            ));
+        }
+        if is_cordoned(image, NodeId(broker)) {
+            return reject(format!(
+                "The manual partition assignment includes broker {broker}, but all its log directories are cordoned."
             ));
         }
         if previous == Some(broker) {

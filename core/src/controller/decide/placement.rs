@@ -3,12 +3,19 @@
 //! It follows Kafka's `StripedReplicaPlacer`: at most one replica per broker; the first replica on an unfenced broker; racks in
 //! turn, starting one further with each partition; within a rack, unfenced brokers first. A broker in controlled shutdown gets no
 //! replicas until it has stopped and is fenced. The starting point is random per request. Unlike in Kafka, leaders stay even when
-//! the number of racks divides the number of brokers in a rack.
+//! the number of racks divides the number of brokers in a rack, and a broker whose disk is nearly full comes after the other
+//! unfenced brokers of its rack.
 
 use rand::Rng;
 
 use super::{ApiError, ErrorCode};
-use crate::{controller::image::MetadataImage, ids::NodeId};
+use crate::{
+    controller::image::{
+        MetadataImage,
+        published::{is_cordoned, is_disk_nearly_full},
+    },
+    ids::NodeId,
+};
 
 /// A round robin that yields each broker at most once per round.
 #[derive(Debug, Default)]
@@ -49,6 +56,8 @@ impl Ring {
 struct Rack {
     name: Option<String>,
     live: Ring,
+    /// Live, but short of disk space.
+    full: Ring,
     fenced: Ring,
 }
 
@@ -67,12 +76,14 @@ impl Placer {
     pub(super) fn new(image: &MetadataImage, rng: &mut dyn Rng) -> Self {
         let mut racks: Vec<Rack> = Vec::new();
         let (mut brokers, mut live) = (0, 0);
-        for broker in image
+        let usable = image
             .brokers()
             .values()
             .filter(|broker| broker.fenced || !broker.in_controlled_shutdown)
-            .filter(|broker| !image.is_draining(broker.id))
-        {
+            .filter(|broker| !image.is_draining(broker.id) && !is_cordoned(image, broker.id));
+        // If every disk is nearly full, none is the worse choice.
+        let has_room = (usable.clone()).any(|it| !it.fenced && !is_disk_nearly_full(image, it.id));
+        for broker in usable {
             let at = racks
                 .iter()
                 .position(|rack| rack.name == broker.rack)
@@ -89,6 +100,8 @@ impl Placer {
             brokers += 1;
             if broker.fenced {
                 rack.fenced.brokers.push(broker.id);
+            } else if has_room && is_disk_nearly_full(image, broker.id) {
+                rack.full.brokers.push(broker.id);
             } else {
                 live += 1;
                 rack.live.brokers.push(broker.id);
@@ -171,6 +184,7 @@ impl Placer {
                 self.racks.get_mut(at).and_then(|rack| {
                     rack.live
                         .next(self.round, false)
+                        .or_else(|| rack.full.next(self.round, false))
                         .or_else(|| rack.fenced.next(self.round, false))
                 })
             };

@@ -4,9 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     ApiError, Decision, DecisionContext, MESSAGES_PER_RESPONSE_MAX,
-    election_config::ElectionConfigReader, partitions::check_assignment, replica_set::retarget,
+    election_config::ElectionConfigReader,
+    partitions::check_assignment,
+    replica_set::retarget,
+    topic_rules::{TopicShape, check_rules},
 };
 use crate::{
+    config::Layers,
     controller::{
         image::{MetadataImage, PartitionImage},
         messages::wire_string,
@@ -37,6 +41,7 @@ pub(in crate::controller) fn alter_reassignments(
 ) -> Decision<AlterPartitionReassignmentsResponseData> {
     let mut targets = Targets {
         image,
+        layers: context.layers(image),
         election_config: ElectionConfigReader::new(image, context),
         may_change_factor: request.allow_replication_factor_change,
         accepted: BTreeMap::new(),
@@ -72,6 +77,7 @@ pub(in crate::controller) fn alter_reassignments(
 /// The target replicas of one request. For a partition that it names twice, the last valid entry wins.
 struct Targets<'image> {
     image: &'image MetadataImage,
+    layers: Layers<'image>,
     election_config: ElectionConfigReader<'image>,
     may_change_factor: bool,
     accepted: BTreeMap<Uuid, BTreeMap<i32, (&'image PartitionImage, Vec<NodeId>)>>,
@@ -94,6 +100,13 @@ impl Targets<'_> {
             if from != to && !self.may_change_factor {
                 let message = format!("The replication factor is changed from {from} to {to}");
                 return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
+            }
+            if to < from {
+                let shape = |replication_factor: usize| TopicShape {
+                    replication_factor,
+                    ..TopicShape::of(self.image, topic)
+                };
+                check_rules(&self.layers, name, Some(shape(from)), shape(to))?;
             }
             target
         } else {

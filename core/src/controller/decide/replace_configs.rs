@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ConfigTarget, Decision, DecisionContext, alter_configs};
+use super::{ConfigTarget, Decision, DecisionContext, alter_configs, topic_rules::PROTECTED};
 use crate::{
     controller::{image::MetadataImage, messages::wire_string},
     protocol::messages::{
@@ -61,7 +61,8 @@ fn operations(
                 .configs(image, resource.resource_name.as_str())
                 .keys()
         })
-        .filter(|name| !named.contains(name.as_str()))
+        // A tool that has never heard of the protection must not lift it.
+        .filter(|name| !named.contains(name.as_str()) && *name != PROTECTED)
         .map(|name| operation(DELETE, name, None));
     configs()
         .map(|config| operation(SET, config.name.as_str(), config.value.clone()))

@@ -136,6 +136,7 @@ impl Controller {
         let mut outcome = broker_heartbeat(&leading.speculative, request, session);
         if let Ok(outcome) = &mut outcome {
             self.on_report(request, &mut outcome.decision.reply);
+            self.on_load(now, request);
             self.request_handovers(request, &mut outcome.decision.reply);
         }
         let leading = self.leading.as_mut().expect("it still leads");

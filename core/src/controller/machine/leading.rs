@@ -214,6 +214,7 @@ impl ActiveState {
     pub(super) fn into_tickets(self) -> impl Iterator<Item = Ticket> {
         let parked = self.parked.into_iter().map(|(_, ticket, _)| ticket);
         let elections = self.elections.into_iter().map(|it| it.ticket());
-        parked.chain(elections).chain(self.work.into_tickets())
+        let queued = self.work.into_tickets().chain(self.balancer.into_tickets());
+        parked.chain(elections).chain(queued)
     }
 }

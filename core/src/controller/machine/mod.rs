@@ -394,7 +394,7 @@ impl Controller {
                 delete_topics(image, &context, data, *version).map(ControllerReply::DeleteTopics)
             }
             ControllerRequest::CreatePartitions(data) => {
-                create_partitions(image, rng, data).map(ControllerReply::CreatePartitions)
+                create_partitions(image, &context, rng, data).map(ControllerReply::CreatePartitions)
             }
             ControllerRequest::AlterConfigs(data) => {
                 alter_configs(image, &context, data).map(ControllerReply::AlterConfigs)

@@ -14,8 +14,8 @@ use crate::{
     protocol::{
         ErrorCode,
         balancing::BalanceCommand,
-        messages::UnregisterBrokerResponseData,
-        private::{Carrier, linking::LinkCommand},
+        messages::{BrokerHeartbeatRequestData, UnregisterBrokerResponseData},
+        private::{Carrier, DiskUse, LoadReport, linking::LinkCommand},
     },
     time::Instant,
 };
@@ -27,18 +27,24 @@ impl Controller {
         ticket: Ticket,
         request: &PlacementRequest,
     ) {
-        let decision = self.decide_placement(now, request).unwrap_or_else(|error| {
-            Decision::reply_only(request.rejected(error.code, error.message.as_deref()))
-        });
-        self.adopt(ticket, decision);
+        match self.decide_placement(now, ticket, request) {
+            Ok(Some(decision)) => self.adopt(ticket, decision),
+            Ok(None) => self.serve_balancer_command(),
+            Err(error) => {
+                let reply = request.rejected(error.code, error.message.as_deref());
+                self.adopt(ticket, Decision::reply_only(reply));
+            }
+        }
         self.work(now);
     }
 
+    /// Returns `None` for a command that the balancer has queued.
     fn decide_placement(
         &mut self,
         now: Instant,
+        ticket: Ticket,
         request: &PlacementRequest,
-    ) -> Result<Decision<AnyReply>, ApiError> {
+    ) -> Result<Option<Decision<AnyReply>>, ApiError> {
         let context = DecisionContext {
             node_id: self.node_id,
             fixed: &self.fixed,
@@ -47,19 +53,19 @@ impl Controller {
         let leading = self.leading.as_mut().expect("the caller checked the role");
         let image = &leading.speculative;
         match request {
-            PlacementRequest::List(data) => Ok(Decision::reply_only(AnyReply::response(
+            PlacementRequest::List(data) => Ok(Some(Decision::reply_only(AnyReply::response(
                 list_reassignments(image, data),
-            ))),
+            )))),
             PlacementRequest::Unregister(data) => {
                 let records = unregister_broker(image, &context, NodeId(data.broker_id))?;
                 leading.sessions.forget(NodeId(data.broker_id));
-                Ok(Decision {
+                Ok(Some(Decision {
                     records,
                     reply: AnyReply::response(UnregisterBrokerResponseData::default()),
-                })
+                }))
             }
             PlacementRequest::Alter(data) if data.has_payload::<LinkCommand>() => {
-                self.command_link(now, data)
+                self.command_link(now, data).map(Some)
             }
             PlacementRequest::Alter(data) => {
                 image
@@ -68,22 +74,65 @@ impl Controller {
                 if let Some(command) = BalanceCommand::from_request(data) {
                     let command =
                         command.map_err(|text| ApiError::new(ErrorCode::InvalidRequest, text))?;
-                    let decision = leading
-                        .balancer
-                        .command(image, &context, command)
-                        .map_err(|text| ApiError::new(ErrorCode::InvalidReplicaAssignment, text))?;
-                    return Ok(decision.map(|report| AnyReply::response(report.to_response())));
+                    leading.balancer.queue(ticket, command);
+                    return Ok(None);
                 }
                 let decision = alter_reassignments(image, &context, data);
                 if !BatchSize::of(&decision.records).fits() {
                     return Err(ApiError::new(ErrorCode::PolicyViolation, EXCESSIVELY_LARGE));
                 }
-                Ok(decision.map(AnyReply::response))
+                Ok(Some(decision.map(AnyReply::response)))
             }
         }
     }
 
+    fn serve_balancer_command(&mut self) {
+        let context = DecisionContext {
+            node_id: self.node_id,
+            fixed: &self.fixed,
+            planted: self.planted,
+        };
+        let leading = self.leading.as_mut();
+        let Some((ticket, outcome)) =
+            leading.and_then(|it| it.balancer.poll_command(&it.speculative, &context))
+        else {
+            return;
+        };
+
+        let decision = match outcome {
+            Ok(decision) => decision.map(|report| AnyReply::response(report.to_response())),
+            Err(reason) => {
+                let request = PlacementRequest::Alter(BalanceCommand::Status.to_request());
+                Decision::reply_only(
+                    request.rejected(ErrorCode::InvalidReplicaAssignment, Some(&reason)),
+                )
+            }
+        };
+        self.adopt(ticket, decision);
+    }
+
+    /// Takes the load in a valid heartbeat.
+    pub(super) fn on_load(&mut self, now: Instant, request: &BrokerHeartbeatRequestData) {
+        let context = DecisionContext {
+            node_id: self.node_id,
+            fixed: &self.fixed,
+            planted: self.planted,
+        };
+        if let (Some(leading), Some(report)) = (&mut self.leading, request.payload::<LoadReport>())
+        {
+            let (state, broker) = ((now, &leading.speculative), NodeId(request.broker_id));
+            let records = leading.balancer.on_load(state, &context, broker, &report);
+            leading.append(records, &mut self.outputs);
+        }
+    }
+
+    /// Returns the disks of the active brokers, while this node leads.
+    pub(crate) fn disks(&self) -> Vec<(NodeId, DiskUse)> {
+        (self.leading.as_ref()).map_or_default(|it| it.balancer.disks(&it.speculative))
+    }
+
     pub(super) fn balance(&mut self, now: Instant) {
+        self.serve_balancer_command();
         let context = DecisionContext {
             node_id: self.node_id,
             fixed: &self.fixed,

@@ -1,4 +1,4 @@
-//! Counts who uses this broker, and how: by client, topic and partition. No decision depends on these counts.
+//! Counts who uses this broker, and how: by client, topic and partition. Only the balancer acts on these counts.
 //!
 //! Clients choose their names, so every table here has a fixed size.
 
@@ -25,6 +25,7 @@ use crate::{
         ApiKey, ErrorCode, FRAME_PREFIX_BYTES,
         private::{ClientName, Traffic, UsageReport},
     },
+    replication::SlotId,
     time::Instant,
 };
 
@@ -105,6 +106,11 @@ impl Client {
 }
 
 impl Frontend {
+    /// Returns the bytes that clients have written to a replica and read from it since the last call.
+    pub(crate) fn take_client_bytes(&mut self, slot: SlotId) -> u64 {
+        self.usage.topics.take_client_bytes(slot)
+    }
+
     /// Leaves out logins, so that nobody without a password gets a name into the tables.
     #[inline]
     pub(super) fn count_request(

@@ -28,6 +28,8 @@ struct Handles {
     owner: (Uuid, i32),
     topic: Handle,
     partition: Handle,
+    /// What clients have written and read since the last survey.
+    client_bytes: u64,
 }
 
 impl TopicUsage {
@@ -67,8 +69,16 @@ impl TopicUsage {
             };
         }
 
+        if !matches!(flow, Flow::Replicated) {
+            handles.client_bytes += bytes;
+        }
         add(self.topics.count(&mut handles.topic, &name.topic, bytes));
         add(self.partitions.count(&mut handles.partition, name, bytes));
+    }
+
+    pub(super) fn take_client_bytes(&mut self, slot: SlotId) -> u64 {
+        let handles = self.handles.get_mut(slot.as_usize());
+        handles.map_or(0, |it| std::mem::take(&mut it.client_bytes))
     }
 
     pub(super) fn decay(&mut self) {

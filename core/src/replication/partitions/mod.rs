@@ -383,6 +383,11 @@ impl Partitions {
         self.slots.get(slot.as_usize())?.as_deref()
     }
 
+    /// Returns the number of slots, free ones included. It never falls.
+    pub(crate) const fn slot_count(&self) -> usize {
+        self.slots.len()
+    }
+
     /// Finds a partition by name.
     #[must_use]
     pub fn slot(&self, topic: &str, partition: i32) -> Option<SlotId> {

@@ -1,4 +1,7 @@
 //! The problems of a cluster for which Kafka has no field.
 
 #[doc(inline)]
-pub use super::private::health::{Condition, ConditionKind, HealthReport};
+pub use super::private::{
+    DiskUse,
+    health::{Condition, ConditionKind, HealthReport},
+};

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use seedlog_core::{
     client::{AdminCall, AdminResult, Cluster, OffsetSpec},
     ids::{Offset, TopicName, TopicPartition},
+    protocol::ErrorCode,
     time::Timestamp,
 };
 
@@ -117,6 +118,10 @@ pub(super) async fn trim(args: &TrimArgs) -> Result<bool, CommandError> {
     for partition in &partitions {
         match results.get(partition) {
             Some(Ok(start)) => print(format_args!("{partition} starts at offset {start}."))?,
+            // The response has no room for a message.
+            Some(Err(error @ ErrorCode::PolicyViolation)) => print_error(format_args!(
+                "{partition}: {error}; the topic has seedlog.protected=true, is a mirror, or its cleanup.policy lacks delete"
+            )),
             Some(Err(error)) => print_error(format_args!("{partition}: {error}")),
             None => print_error(format_args!(
                 "{partition}: cannot look up the offset of that time"

@@ -45,11 +45,11 @@ pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
 const CLASSES: &[(&str, &str)] = &[
     (
         broker_keys::CREATE_TOPIC_POLICY_CLASS_NAME.name(),
-        "policies for new topics are not supported",
+        "policy classes are not supported; the settings seedlog.topic.rule.* limit new topics",
     ),
     (
         broker_keys::ALTER_CONFIG_POLICY_CLASS_NAME.name(),
-        "policies for config changes are not supported",
+        "policy classes are not supported; the settings seedlog.topic.rule.* limit changes of topics",
     ),
     (
         broker_keys::CLIENT_QUOTA_CALLBACK_CLASS.name(),

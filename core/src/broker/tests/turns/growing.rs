@@ -73,7 +73,7 @@ pub(super) const GROWING: &[(&str, &[Dimension], &str)] = &[
     (
         "record Balancing",
         &[Topics, Partitions],
-        "the balancer plans over all partitions, when its goals change and when a round of moves has ended",
+        "the balancer copies all assignments for a plan, when its goals change and when a round of moves has ended",
     ),
     (
         "expiry",

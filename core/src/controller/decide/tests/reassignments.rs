@@ -71,7 +71,12 @@ fn command(fixture: &Fixture, command: BalanceCommand) -> Result<Decision<Balanc
         BalanceCommand::from_request(&command.to_request()),
         Some(Ok(command))
     );
-    let decision = Balancer::default().command(&fixture.image, &fixture.context(), command)?;
+    let mut balancer = Balancer::default();
+    balancer.queue(crate::controller::Ticket(1), command);
+    let (_, outcome) = balancer
+        .poll_command(&fixture.image, &fixture.context())
+        .unwrap();
+    let decision = outcome?;
     assert_eq!(
         BalanceReport::from_response(&decision.reply.to_response()).as_ref(),
         Some(&decision.reply)

@@ -80,7 +80,8 @@ fn grow(
         timeout_ms: 1000,
         ..CreatePartitionsRequestData::default()
     };
-    let reply = fixture.decide(|image, _, rng| create_partitions(image, rng, &request));
+    let reply =
+        fixture.decide(|image, context, rng| create_partitions(image, context, rng, &request));
     let message = reply.results[0].error_message.as_ref();
     (
         reply.results[0].error_code,
@@ -611,7 +612,8 @@ fn request_that_gives_no_time_is_timed_out_unless_there_is_nothing_to_do() {
             timeout_ms,
             ..CreatePartitionsRequestData::default()
         };
-        let reply = fixture.decide(|image, _, rng| create_partitions(image, rng, &request));
+        let reply =
+            fixture.decide(|image, context, rng| create_partitions(image, context, rng, &request));
         assert_eq!(reply.results[0].error_code, 7);
     }
     assert_eq!(fixture.image.partition_count(), 1);

@@ -5,8 +5,9 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use super::{
-    Carrier, Payload,
+    Carrier, DiskUse, Payload,
     encoding::{brokers, count, put_brokers, put_count, put_text, text},
+    load::{disks, put_disks},
 };
 use crate::{
     ids::{NodeId, TopicPartition},
@@ -21,7 +22,7 @@ use crate::{
 pub enum BalanceCommand {
     /// Reports progress.
     Status,
-    /// Evens out replicas and preferred leaders.
+    /// Evens out replicas, disk use and preferred leaders.
     Rebalance {
         /// Hands manually assigned partitions back to the balancer.
         include_manual: bool,
@@ -146,6 +147,10 @@ pub struct BalanceReport {
     pub obstacle: Option<String>,
     /// The plan of a `Rebalance` or `Decommission`, up to [`Self::MOVES_MAX`] moves.
     pub moves: Vec<PlannedMove>,
+    /// The disks before that plan.
+    pub disks_before: Vec<(NodeId, DiskUse)>,
+    /// The same disks after it.
+    pub disks_after: Vec<(NodeId, DiskUse)>,
 }
 
 impl BalanceReport {
@@ -179,6 +184,8 @@ impl Payload for BalanceReport {
             put_brokers(&mut data, &planned.from);
             put_brokers(&mut data, &planned.to);
         }
+        put_disks(&mut data, &self.disks_before);
+        put_disks(&mut data, &self.disks_after);
         data.into()
     }
 
@@ -195,6 +202,8 @@ impl Payload for BalanceReport {
             moves: (0..count(data)?)
                 .map(|_| planned_move(data))
                 .collect::<Option<_>>()?,
+            disks_before: disks(data).unwrap_or_default(),
+            disks_after: disks(data).unwrap_or_default(),
         })
     }
 }

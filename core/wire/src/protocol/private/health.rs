@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use bytes::{Buf, BufMut, Bytes};
 
 use super::{
-    Payload, ReleaseReport,
+    DiskUse, Payload, ReleaseReport,
     encoding::{brokers, count, put_brokers, put_count, put_text, text},
+    load::{disks, put_disks},
 };
 use crate::ids::NodeId;
 
@@ -224,6 +225,10 @@ pub struct HealthReport {
     pub internal_partitions_to_grow: usize,
     /// The conditions of all nodes.
     pub conditions: Vec<Condition>,
+    /// The disks of the live brokers that report them.
+    pub disks: Vec<(NodeId, DiskUse)>,
+    /// The brokers that get no new replicas.
+    pub cordoned: Vec<NodeId>,
     /// From a field of its own; `None` if the controller runs Kafka.
     pub releases: Option<ReleaseReport>,
 }
@@ -234,6 +239,8 @@ impl Payload for HealthReport {
         put_brokers(&mut data, &self.stalled_disks);
         put_count(&mut data, self.internal_partitions_to_grow);
         put_conditions(&mut data, &self.conditions);
+        put_disks(&mut data, &self.disks);
+        put_brokers(&mut data, &self.cordoned);
         data.into()
     }
 
@@ -243,6 +250,8 @@ impl Payload for HealthReport {
             internal_partitions_to_grow: count(&mut data)?,
             releases: None,
             conditions: conditions(&mut data).unwrap_or_default(),
+            disks: disks(&mut data).unwrap_or_default(),
+            cordoned: brokers(&mut data).unwrap_or_default(),
         })
     }
 }

@@ -11,6 +11,7 @@ mod encoding;
 mod handover;
 pub(super) mod health;
 pub mod linking;
+mod load;
 mod log_report;
 mod registration;
 mod registry;
@@ -30,6 +31,7 @@ pub use self::{
     clock::{ClockReading, LeaderTime, MajorityTime},
     handover::{HandoverRequests, HandoverSupport},
     health::{BrokerHealth, BrokerReport, RelayedDefaults},
+    load::{DiskUse, LoadReport, PartitionLoad},
     log_report::LogReport,
     registration::ReplacedEpoch,
     registry::{Hop, RegistryRequest, RegistryResponse},

@@ -5,9 +5,9 @@ use kacrab_protocol::RawTaggedField;
 use self::Permission::{Api, ClusterAction, ClusterActionOrApi};
 use super::{
     BrokerHealth, CarriedBy, Carrier, HandoverRequests, HandoverSupport, JobPosition, LeaderEpochs,
-    LeaderTime, LogReport, ProducerState, RegistryRequest, RegistryResponse, RelayedDefaults,
-    ReleaseQuery, ReleaseReport, RemoteLogChanges, RemoteLogStatus, ReplacedEpoch, UsageQuery,
-    UsageReport,
+    LeaderTime, LoadReport, LogReport, ProducerState, RegistryRequest, RegistryResponse,
+    RelayedDefaults, ReleaseQuery, ReleaseReport, RemoteLogChanges, RemoteLogStatus, ReplacedEpoch,
+    UsageQuery, UsageReport,
     balancing::{BalanceCommand, BalanceReport},
     health::HealthReport,
     linking::{
@@ -122,6 +122,8 @@ payloads! {
     HandoverSupport in BrokerHeartbeat request (m::BrokerHeartbeatRequestData), 21325, Api("ClusterAction"), "0.5.0";
     /// The partitions that the broker is to hand over
     HandoverRequests in BrokerHeartbeat response (m::BrokerHeartbeatResponseData), 21325, Api("ClusterAction"), "0.5.0";
+    /// The broker's disk use, and the size and traffic of some of its partitions
+    LoadReport in BrokerHeartbeat request (m::BrokerHeartbeatRequestData), 21326, Api("ClusterAction"), "0.5.0";
     /// A replica is offline after an I/O error, but not lost
     IoErrorMarker in AssignReplicasToDirs request_directory, Id, Api("ClusterAction"), "f3a7a41";
     /// A replica's log, for the election in a partition without a leader

@@ -155,6 +155,8 @@ mod tests {
 
     use super::*;
 
+    const RULE: &str = "it rejects topics, which the audits expect to be created";
+
     /// The dynamic settings that have an effect but no values, and why.
     #[rustfmt::skip]
     const LEFT_OUT: &[(&str, &str)] = &[
@@ -162,8 +164,13 @@ mod tests {
         ("num.network.threads", "only the static value applies"),
         ("remote.storage.enable", "`Fault::Tiered` turns it off and on"),
         ("seedlog.balance.auto.enable", "the checkers expect a cluster that grows to balance itself"),
+        ("seedlog.protected", "it rejects deletions, which the audits expect to succeed"),
         ("seedlog.remote.skip.offsets", "it gives up records, which no client of the simulator accepts"),
         ("seedlog.remote.storage.takeover", "`Audit::Takeover` sets it when the store needs it"),
+        ("seedlog.topic.rule.max.partitions", RULE),
+        ("seedlog.topic.rule.max.retention.ms", RULE),
+        ("seedlog.topic.rule.min.insync.replicas", RULE),
+        ("seedlog.topic.rule.min.replication.factor", RULE),
     ];
 
     fn all() -> impl Iterator<Item = &'static Setting> {

@@ -77,6 +77,8 @@ pub(super) fn health(pinned: &mut Pinned) {
         stalled_disks: vec![NodeId(3)],
         internal_partitions_to_grow: 4,
         conditions,
+        disks: vec![(NodeId(1), DiskUse::new(5, 6, 7))],
+        cordoned: vec![NodeId(2)],
         releases: None,
     };
     pinned.hex(TAG, &ReplacedEpoch(5), "0000000000000005");
@@ -104,8 +106,10 @@ pub(super) fn health(pinned: &mut Pinned) {
     pinned.hex(
         TAG,
         &cluster,
-        "00000001 00000003  00000004  00000001 00000005636c6f636b 0000000178",
+        "00000001 00000003  00000004  00000001 00000005636c6f636b 0000000178 \
+         00000001 00000001 0000000000000005 0000000000000006 0000000000000007  00000001 00000002",
     );
+    load(pinned);
     pinned.hex(21_324, &UsageQuery, "");
     let usage = r#"{"now_ms":9,
         "clients":{"named":[[CLIENT,TRAFFIC]],"other":TRAFFIC},
@@ -120,6 +124,25 @@ pub(super) fn health(pinned: &mut Pinned) {
     pinned.json::<ReleaseReport>(
         21_326,
         r#"{"level":5,"nodes":{"1":{"version":[0,2,0],"level_max":6}}}"#,
+    );
+}
+
+fn load(pinned: &mut Pinned) {
+    let load = PartitionLoad {
+        bytes: 3,
+        bytes_per_second: 4,
+    };
+    let report = LoadReport {
+        disk: DiskUse::new(5, 6, 7),
+        replicas: 9,
+        surveyed: 8,
+        partitions: vec![(TopicIdPartition::new(Uuid([1; 16]), 2), load)],
+    };
+    pinned.hex(
+        21_326,
+        &report,
+        "0000000000000005 0000000000000006 0000000000000007  00000009 00000008 \
+         00000001 01010101010101010101010101010101 00000002 0000000000000003 0000000000000004",
     );
 }
 
@@ -154,12 +177,15 @@ pub(super) fn balancing(pinned: &mut Pinned) {
         draining: Vec::new(),
         obstacle: Some("x".to_owned()),
         moves: vec![planned],
+        disks_before: Vec::new(),
+        disks_after: vec![(broker, DiskUse::new(5, 6, 7))],
     };
     pinned.hex(
         TAG,
         &report,
         "01 00000002 00000003 00000004  00000001 00000007  00000000  0000000178 \
-         00000001 0000000174 00000005  00000001 00000007  00000001 00000008",
+         00000001 0000000174 00000005  00000001 00000007  00000001 00000008 \
+         00000000  00000001 00000007 0000000000000005 0000000000000006 0000000000000007",
     );
 }
 
