@@ -2,6 +2,7 @@
 
 use seedlog_chaos_tests::{capsule::Capsule, drill, focused::PROFILES, seeds, swarm::Family};
 use seedlog_core::planted::PlantedSet;
+use seedlog_sim::{broker::real_brokers, plan::Fault};
 
 #[test]
 fn a_redirect_to_a_follower_has_no_stale_high_watermark() {
@@ -23,6 +24,24 @@ fn planned_leader_changes_lose_no_acknowledged_record() {
     assert!(seeds::events(&reports, "became-leader") > 4 * 10);
     let failover = "record of a deposed leader that nobody else had";
     assert_eq!(seeds::allowed(&reports, failover), 0);
+}
+
+#[test]
+fn small_disk_is_relieved_without_a_command() {
+    let profile = PROFILES.iter().find(|it| it.name == "unequal-disks");
+    let run = |run| {
+        let seed = profile.unwrap().seed(run);
+        let scenario = Family::Cluster.scenario(seed, PlantedSet::NONE);
+        let mut plan = scenario.planned().clone();
+        plan.faults
+            .retain(|it| !matches!(it.what, Fault::Audit { .. }));
+        scenario.plan(plan).run(seed, &real_brokers())
+    };
+    for report in (0..3).map(run) {
+        assert!(report.is_ok(), "{report}");
+        let moves = seeds::events(&[report], "replica-deletion");
+        assert!((1..=24).contains(&moves), "{moves} replicas moved");
+    }
 }
 
 /// Among them are the registrations of dead incarnations.

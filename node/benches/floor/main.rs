@@ -4,7 +4,7 @@
 //! how often its threads slept. Ratios within one run hold on any machine; absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|loop|threads|tls|embedded|compaction|failover|quorum|turns …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|loop|threads|tls|embedded|compaction|failover|quorum|turns|plans …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
@@ -29,6 +29,7 @@ mod failover;
 mod floor;
 mod fsync;
 mod measure;
+mod plans;
 mod probe;
 mod quorum;
 mod report;
@@ -79,6 +80,9 @@ fn main() -> ExitCode {
     }
     if plan.selects("turns") {
         turns::run(&plan, &scratch());
+    }
+    if plan.selects("plans") {
+        plans::run(&plan, &scratch());
     }
     if passed {
         ExitCode::SUCCESS

@@ -107,7 +107,7 @@ impl Plan {
                 // Cargo passes this to every benchmark.
                 "--bench" => {}
                 "produce" | "durable" | "fetch" | "fsync" | "loop" | "threads" | "tls"
-                | "embedded" | "compaction" | "failover" | "quorum" | "turns" => {
+                | "embedded" | "compaction" | "failover" | "quorum" | "turns" | "plans" => {
                     plan.names.push(name)
                 }
                 _ => panic!("unknown benchmark or option: {name}"),

@@ -24,6 +24,7 @@ pub(super) fn fold_input(engine: &mut Engine<ClusterEvent>, node: usize, call: &
         Call::Timeout => (8, 0),
         Call::Stop => (9, 0),
         Call::Dialled { connection } => (10, connection.0),
+        Call::Volume { usable_bytes, .. } => (12, *usable_bytes),
         _ => unreachable!("the simulator feeds no other call"),
     };
     engine.fold(kind << 32 | u64::try_from(node).unwrap_or(u64::MAX));

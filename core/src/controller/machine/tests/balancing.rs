@@ -28,17 +28,7 @@ fn cluster(first: i32, brokers: i32, partitions: i32, factor: i16) -> Quorum {
     for id in 1..=brokers {
         quorum.join(id, 9);
         if id == first {
-            for (number, count) in (0..partitions)
-                .step_by(5_000)
-                .map(|it| (it, 5_000.min(partitions - it)))
-            {
-                let name = if number == 0 {
-                    "t".to_owned()
-                } else {
-                    format!("t{number}")
-                };
-                quorum.create_placed(&name, count, factor);
-            }
+            quorum.create_placed("t", partitions, factor);
         }
     }
     quorum
@@ -59,29 +49,12 @@ impl Quorum {
         self.drain();
     }
 
-    /// Lets time pass, and returns the longest turn.
-    fn run(&mut self, millis: u64) -> std::time::Duration {
-        let mut longest = std::time::Duration::ZERO;
+    fn run(&mut self, millis: u64) {
         for _ in 0..millis {
             self.now = self.now.plus_millis(1);
-            if self
-                .controller
-                .deadline()
-                .is_some_and(|due| due <= self.now)
-            {
-                #[expect(
-                    clippy::disallowed_methods,
-                    clippy::disallowed_types,
-                    reason = "the benchmark below"
-                )]
-                let start = std::time::Instant::now();
-                self.controller.on_timeout(self.now);
-                longest = longest.max(start.elapsed());
-                self.drain();
-            }
+            self.turn();
             self.commit();
         }
-        longest
     }
 
     fn response(&mut self) -> Result<BalanceReport, String> {
@@ -225,32 +198,4 @@ fn commands_wait_in_order_for_a_long_plan_and_fail_if_the_controller_resigns() {
         quorum.replies.pop(),
         Some((1, ControllerReply::NotController))
     );
-}
-
-#[test]
-#[ignore = "a benchmark: cargo test --test core_unit -- --ignored --nocapture longest_turn"]
-fn longest_turn_of_a_plan_for_10_000_partitions() {
-    for (first, brokers) in [(3, 4), (20, 40)] {
-        let mut quorum = cluster(first, brokers, 10_000, 3);
-        for id in 1..=brokers {
-            quorum.report(id, (0, 100_000 * GB), |index| {
-                (index as u64 * 7_919 % 1_000).pow(3)
-            });
-        }
-        #[expect(
-            clippy::disallowed_methods,
-            clippy::disallowed_types,
-            reason = "a benchmark"
-        )]
-        let start = std::time::Instant::now();
-        quorum.command(REBALANCE);
-        let (first_turn, longest) = (start.elapsed(), quorum.run(8_000));
-
-        let moves = quorum.response().unwrap().queued;
-        assert!(!quorum.incoming().is_empty());
-        println!(
-            "{first} to {brokers} brokers: {moves} moves, longest turn {:?}",
-            longest.max(first_turn)
-        );
-    }
 }
