@@ -41,6 +41,7 @@ impl Broker {
             owner: RAFT,
         };
         let mut cluster = Tracked::new(Cluster::new(&config));
+        cluster.reports_load = self.frontend.volume.is_some();
         cluster.agreement.clock.observe(self.now);
         cluster.start(self.now, &mut self.storage);
         self.cluster = Some(cluster);

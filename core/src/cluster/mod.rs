@@ -125,6 +125,8 @@ pub(crate) struct Cluster {
     addresses: Addresses,
     voter_changes: VoterChanges,
     joining: Joining,
+    /// Whether the driver measures the volume, so that the balancer must wait for the reports.
+    pub(crate) reports_load: bool,
     load_report: Option<crate::protocol::private::LoadReport>,
 }
 
@@ -180,6 +182,7 @@ impl Cluster {
             addresses: Addresses::new(config.broker),
             voter_changes: VoterChanges::default(),
             joining: Joining::new(config.broker),
+            reports_load: false,
             load_report: None,
         }
     }

@@ -6,7 +6,8 @@ use crate::{
     controller::{
         NEARLY_FULL_PERCENT, RELIEVED_PERCENT,
         image::published::{
-            CORDONED, DISK_NEARLY_FULL, FOLLOWER_DISK_FULL, IGNORES_CASE, highest_min_isr,
+            CORDONED, DISK_NEARLY_FULL, FOLLOWER_DISK_FULL, IGNORES_CASE, REPORTS_LOAD,
+            highest_min_isr,
         },
     },
     protocol::{
@@ -50,7 +51,7 @@ impl Cluster {
             false => NEARLY_FULL_PERCENT,
         };
         self.conditions.is_disk_nearly_full = report.disk.percent() > percent;
-        self.load_report = Some(report);
+        (self.reports_load, self.load_report) = (true, Some(report));
     }
 
     /// Adds this broker's facts to the `defaults` of a heartbeat.
@@ -58,6 +59,7 @@ impl Cluster {
         for (name, is_true) in [
             (IGNORES_CASE, self.ignores_case()),
             (FOLLOWER_DISK_FULL, self.conditions.is_follower_disk_full),
+            (REPORTS_LOAD, self.reports_load),
             (DISK_NEARLY_FULL, self.conditions.is_disk_nearly_full),
             (
                 CORDONED,

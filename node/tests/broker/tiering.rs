@@ -189,9 +189,13 @@ fn disabling_needs_the_delete_flag_and_empties_the_store() {
         let error = alter(flags).unwrap_err();
         assert!(error.contains("remote.log.delete.on.disable"), "{error}");
     }
+    let disable = "--config remote.storage.enable=false --config remote.log.delete.on.disable=true";
+    alter("--config seedlog.protected=true").unwrap();
+    assert!(alter(disable).unwrap_err().contains("protected"));
     assert_holds_from(&process, 0);
-    alter("--config remote.storage.enable=false --config remote.log.delete.on.disable=true")
-        .unwrap();
+
+    alter("--delete-config seedlog.protected").unwrap();
+    alter(disable).unwrap();
     wait_until("an empty store", || fixture.objects().is_empty());
     assert_holds_from(&process, LOCAL_START);
 }

@@ -92,6 +92,7 @@ fn protected_topic_keeps_its_records_until_a_second_step() {
         "topic alter t --config retention.bytes=1",
         "topic alter t --config cleanup.policy=compact",
         "topic alter t --config retention.ms=1 --config seedlog.protected=false",
+        "topic alter __consumer_offsets --config delete.retention.ms=0",
         "topic delete __consumer_offsets",
         "topic alter __consumer_offsets --config cleanup.policy=delete",
     ] {

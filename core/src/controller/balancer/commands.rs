@@ -17,6 +17,7 @@ use crate::{
     },
     ids::NodeId,
     protocol::balancing::{BalanceCommand, BalanceReport, PlannedMove},
+    time::Instant,
 };
 
 /// The error is the reason why the command cannot work.
@@ -44,10 +45,20 @@ impl Balancer {
     /// Works on the first command, and returns its outcome once it has one.
     pub(in crate::controller) fn poll_command(
         &mut self,
+        now: Instant,
         image: &MetadataImage,
         context: &DecisionContext<'_>,
     ) -> Option<(Ticket, Outcome)> {
         let (ticket, command) = *self.commands.queue.front()?;
+        let is_planned = matches!(
+            command,
+            BalanceCommand::Rebalance { .. } | BalanceCommand::Decommission { .. }
+        );
+        if is_planned && self.loads.awaits_reports(now, image) {
+            self.commands.plan = None;
+            return None;
+        }
+
         let outcome = self.command(image, context, command).transpose()?;
         self.commands.queue.pop_front();
         self.commands.plan = None;
@@ -143,7 +154,8 @@ impl Balancer {
     fn preview(&self, image: &MetadataImage, plan: Plan) -> BalanceReport {
         let mut reply = self.status(image);
         (reply.queued, reply.obstacle) = (plan.moves.len(), None);
-        for (broker, before, after) in plan.disks {
+        let is_known = self.loads.is_complete(image);
+        for (broker, before, after) in plan.disks.into_iter().filter(|_| is_known) {
             reply.disks_before.push((broker, before));
             reply.disks_after.push((broker, after));
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::is_active;
 use crate::{
-    controller::image::MetadataImage,
+    controller::image::{MetadataImage, published::reports_load},
     ids::{NodeId, TopicIdPartition, Uuid},
     protocol::private::{DiskUse, LoadReport, PartitionLoad},
     time::Instant,
@@ -25,13 +25,15 @@ const CANCEL_DIVISOR: u64 = 20;
 
 /// Each report replaces this fraction of a partition's traffic.
 const SMOOTHING_DIVISOR: u64 = 8;
-/// The balancer waits no longer than this for the next slice of a broker's partitions.
+/// The balancer waits no longer than this for a broker's next report.
 const REPORT_TIMEOUT_MS: u64 = 30_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Loads {
     brokers: BTreeMap<NodeId, Reporter>,
     partitions: BTreeMap<TopicIdPartition, PartitionLoad>,
+    /// When the wait for each broker's next report ends.
+    silent_at: BTreeMap<NodeId, Instant>,
 }
 
 #[derive(Debug)]
@@ -39,7 +41,6 @@ struct Reporter {
     disk: DiskUse,
     /// The replicas of its first round that are still to come.
     unseen: usize,
-    silent_at: Instant,
 }
 
 impl Loads {
@@ -47,7 +48,7 @@ impl Loads {
     /// disturb that, and a changing load would never let them end.
     pub(super) fn update(
         &mut self,
-        (now, image): (Instant, &MetadataImage),
+        image: &MetadataImage,
         broker: NodeId,
         report: &LoadReport,
         keeps_traffic: bool,
@@ -65,11 +66,11 @@ impl Loads {
         }
 
         self.brokers.retain(|id, _| image.broker(*id).is_some());
+        self.silent_at.remove(&broker);
         let awaited = self.brokers.get(&broker).map(|it| it.unseen);
         let reporter = Reporter {
             disk: report.disk,
             unseen: (awaited.unwrap_or(report.replicas)).saturating_sub(report.surveyed),
-            silent_at: now.plus_millis(REPORT_TIMEOUT_MS),
         };
         let ends_first_round = reporter.unseen == 0 && awaited != Some(0);
         self.brokers.insert(broker, reporter);
@@ -84,9 +85,32 @@ impl Loads {
         .for_each(drop);
     }
 
-    /// Returns whether no broker is still in its first round of reports.
-    pub(super) fn is_complete(&self, now: Instant) -> bool {
-        (self.brokers.values()).all(|it| it.unseen == 0 || it.silent_at <= now)
+    /// A broker may return with another disk.
+    pub(super) fn on_registration(&mut self, broker: NodeId) {
+        self.silent_at.remove(&broker);
+        if let Some(reporter) = self.brokers.get_mut(&broker) {
+            reporter.unseen = reporter.unseen.max(1);
+        }
+    }
+
+    /// Returns whether some broker's first round of reports is still to come. Until then, its disk would seem to have room for
+    /// anything, and its partitions to fit anywhere.
+    pub(super) fn awaits_reports(&mut self, now: Instant, image: &MetadataImage) -> bool {
+        let mut awaits = false;
+        for &id in image.brokers().keys() {
+            let is_known = self.brokers.get(&id).is_some_and(|it| it.unseen == 0);
+            if !is_known && is_active(image, id) && reports_load(image, id) {
+                let silent_at = self.silent_at.entry(id);
+                awaits |= now < *silent_at.or_insert_with(|| now.plus_millis(REPORT_TIMEOUT_MS));
+            }
+        }
+        awaits
+    }
+
+    /// Returns whether all sizes are known. A broker of an earlier release does not report those of the partitions that it leads.
+    pub(super) fn is_complete(&self, image: &MetadataImage) -> bool {
+        let mut active = image.brokers().keys().filter(|id| is_active(image, **id));
+        active.all(|id| self.brokers.get(id).is_some_and(|it| it.unseen == 0))
     }
 
     /// A partition that no leader has reported counts as empty.
@@ -109,7 +133,7 @@ impl Loads {
         let uses = Vec::from_iter(self.disks(image).map(|(_, disk)| disk.percent()));
         let least = uses.iter().copied().fold(100.0, f64::min);
         let limit = NEARLY_FULL_PERCENT.min(least + UNEVEN_POINTS);
-        uses.len() > 1 && uses.iter().any(|percent| *percent > limit)
+        self.is_complete(image) && uses.len() > 1 && uses.iter().any(|percent| *percent > limit)
     }
 }
 

@@ -113,6 +113,7 @@ impl Balancer {
             }
             Record::RegisterBroker(broker) => {
                 self.unregister_at.remove(&broker.broker_id);
+                self.loads.on_registration(broker.broker_id);
                 let is_new = image.broker(broker.broker_id).is_none();
                 if is_new && image.partition_count() > 0 && image.supports(Capability::Reassignment)
                 {
@@ -259,12 +260,11 @@ impl Balancer {
         self.review_automatic_run(image, context);
 
         let mut records = Vec::new();
-        if self.loads.is_complete(now) {
+        if self.loads.awaits_reports(now, image) {
+            self.is_dirty = true;
+        } else {
             records = self.pursue(image, context, &mut goals);
             self.step_at = (self.next_plan.as_ref()).map(|_| now.plus_millis(SLICE_DELAY_MS));
-        } else {
-            // Partitions of unknown size would seem to fit anywhere.
-            self.is_dirty = true;
         }
         for broker in self.retired(now, image) {
             records.extend(unregister_broker(image, context, broker).unwrap_or_default());

@@ -183,6 +183,7 @@ fn brokers(image: &MetadataImage, loads: &Loads, goals: &BalancingV1) -> Brokers
         }
     }
 
+    brokers.lacks_sizes = !loads.is_complete(image);
     let copying = bytes_being_copied(image, loads);
     for (id, disk) in loads.disks(image) {
         let disk = Disk {

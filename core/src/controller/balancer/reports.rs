@@ -26,7 +26,7 @@ impl Balancer {
         report: &LoadReport,
     ) -> Vec<Record> {
         let is_rebalancing = image.balancing().is_rebalancing || self.is_automatic_run;
-        if (self.loads).update((now, image), broker, report, is_rebalancing) {
+        if (self.loads).update(image, broker, report, is_rebalancing) {
             self.drop_plan();
             self.is_dirty = true;
         }

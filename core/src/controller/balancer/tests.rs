@@ -279,3 +279,15 @@ fn skewed_partitions_on_unequal_disks_settle_without_filling_a_disk_or_losing_a_
         assert!(has_settled, "round {round}");
     }
 }
+
+#[test]
+fn small_disk_does_not_become_the_fullest() {
+    let mut partitions = striped(&[4], 2, 2);
+    let loads = loads(&partitions, |_| (42 * MB, 0));
+    let brokers = with_disks(
+        cluster(3, 0),
+        &[250 * MB, 250 * MB, 50 * MB],
+        &[168 * MB, 168 * MB, 0],
+    );
+    assert_eq!(balance_loads(&mut partitions, &loads, brokers, false), 0);
+}

@@ -219,11 +219,16 @@ pub(crate) fn sync_topic(
     {
         return Ok(Vec::new());
     }
-    let mut records = update_configs(image, context, source)?;
+    let grows = source.epochs.len() > mirror.first_epochs.len();
+    let mut records = match update_configs(image, context, source) {
+        // The records of new partitions must not wait for that. The next sync reports it.
+        Err(error) if grows && error.code == ErrorCode::PolicyViolation => Vec::new(),
+        outcome => outcome?,
+    };
     // First, so that no leader commits under a new min ISR while the ELR is still listed.
     let cleared = clear_outdated_elr(image, &records);
     records.splice(..0, cleared);
-    if source.epochs.len() > mirror.first_epochs.len() {
+    if grows {
         let request = CreatePartitionsTopic {
             name: text(&source.name),
             count: check_count(image, link, source, mirror.first_epochs.len())?,

@@ -140,7 +140,11 @@ pub(super) fn check_new_configs(
     );
     let keeps_less = retention(&new, new.retention_ms) < retention(&old, old.retention_ms)
         || retention(&new, new.retention_bytes) < retention(&old, old.retention_bytes)
-        || new.cleanup_policy.compact && !old.cleanup_policy.compact;
+        || old.remote_storage_enable && !new.remote_storage_enable
+        || new.cleanup_policy.compact
+            && (!old.cleanup_policy.compact
+                || new.min_compaction_lag_ms < old.min_compaction_lag_ms
+                || new.delete_retention_ms < old.delete_retention_ms);
     match keeps_less {
         true => require_unprotected(image, name),
         false => Ok(()),

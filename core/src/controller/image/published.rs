@@ -13,6 +13,8 @@ pub(crate) const FOLLOWER_DISK_FULL: &str = "seedlog.follower.disk.full";
 pub(crate) const CORDONED: &str = broker_keys::CORDONED_LOG_DIRS.name();
 /// Present while the broker's disk is nearly full.
 pub(crate) const DISK_NEARLY_FULL: &str = "seedlog.disk.nearly.full";
+/// Present if the broker adds its load to its heartbeats.
+pub(crate) const REPORTS_LOAD: &str = "seedlog.reports.load";
 /// The controller adds this one: the highest cluster-wide `min.insync.replicas` so far, if it is above 1.
 pub(crate) const HIGHEST_MIN_ISR: &str = "seedlog.highest.min.insync.replicas";
 
@@ -24,6 +26,10 @@ pub(crate) fn broker_that_ignores_case(image: &MetadataImage) -> Option<NodeId> 
 
 pub(crate) fn is_follower_disk_full(image: &MetadataImage, broker: NodeId) -> bool {
     value(image, broker, FOLLOWER_DISK_FULL).is_some()
+}
+
+pub(crate) fn reports_load(image: &MetadataImage, broker: NodeId) -> bool {
+    value(image, broker, REPORTS_LOAD).is_some()
 }
 
 pub(crate) fn is_disk_nearly_full(image: &MetadataImage, broker: NodeId) -> bool {

@@ -29,7 +29,7 @@ impl Controller {
     ) {
         match self.decide_placement(now, ticket, request) {
             Ok(Some(decision)) => self.adopt(ticket, decision),
-            Ok(None) => self.serve_balancer_command(),
+            Ok(None) => self.serve_balancer_command(now),
             Err(error) => {
                 let reply = request.rejected(error.code, error.message.as_deref());
                 self.adopt(ticket, Decision::reply_only(reply));
@@ -86,7 +86,7 @@ impl Controller {
         }
     }
 
-    fn serve_balancer_command(&mut self) {
+    fn serve_balancer_command(&mut self, now: Instant) {
         let context = DecisionContext {
             node_id: self.node_id,
             fixed: &self.fixed,
@@ -94,7 +94,7 @@ impl Controller {
         };
         let leading = self.leading.as_mut();
         let Some((ticket, outcome)) =
-            leading.and_then(|it| it.balancer.poll_command(&it.speculative, &context))
+            leading.and_then(|it| it.balancer.poll_command(now, &it.speculative, &context))
         else {
             return;
         };
@@ -132,7 +132,7 @@ impl Controller {
     }
 
     pub(super) fn balance(&mut self, now: Instant) {
-        self.serve_balancer_command();
+        self.serve_balancer_command(now);
         let context = DecisionContext {
             node_id: self.node_id,
             fixed: &self.fixed,

@@ -36,6 +36,8 @@ pub(super) struct Brokers {
     pub(super) racks: BTreeMap<NodeId, usize>,
     pub(super) cordoned: BTreeSet<NodeId>,
     pub(super) disks: BTreeMap<NodeId, Disk>,
+    /// Whether some partitions only seem empty, because their leader does not report them.
+    pub(super) lacks_sizes: bool,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -39,7 +39,7 @@ impl Layout {
     /// Returns whether anything moved. Each step lowers the sum of the squared loads, so the steps end.
     pub(in crate::controller::balancer) async fn level(&mut self, weight: Weight) -> bool {
         let mut exhausted = BTreeSet::new();
-        if self.heaviest_pair(weight, &exhausted).is_none() {
+        if self.brokers.lacks_sizes || self.heaviest_pair(weight, &exhausted).is_none() {
             return false;
         }
 
@@ -145,6 +145,10 @@ impl Layout {
             }));
         }
 
+        // A small disk must not end up fuller than the one that it relieves was.
+        let ((load, capacity), (other_load, other_capacity)) =
+            (self.load(weight, from)?, self.load(weight, to)?);
+        let net_max = load / capacity * other_capacity - other_load;
         let scored = steps.into_iter().filter_map(|step| {
             let (heavy, light) = (
                 step.heavy.0 as f64,
@@ -152,7 +156,11 @@ impl Layout {
             );
             let gain = excess - (excess - (heavy - light)).abs();
             let profit = gain - (heavy + light) * YIELD_MIN;
-            (profit >= 1.0).then_some((keeps_counts || step.light.is_some(), profit as u64, step))
+            (profit >= 1.0 && heavy - light < net_max).then_some((
+                keeps_counts || step.light.is_some(),
+                profit as u64,
+                step,
+            ))
         });
         let (.., step) = scored.max_by_key(|(keeps_counts, profit, _)| (*keeps_counts, *profit))?;
         Some(step)

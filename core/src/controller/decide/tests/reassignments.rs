@@ -74,7 +74,7 @@ fn command(fixture: &Fixture, command: BalanceCommand) -> Result<Decision<Balanc
     let mut balancer = Balancer::default();
     balancer.queue(crate::controller::Ticket(1), command);
     let (_, outcome) = balancer
-        .poll_command(&fixture.image, &fixture.context())
+        .poll_command(Instant::ORIGIN, &fixture.image, &fixture.context())
         .unwrap();
     let decision = outcome?;
     assert_eq!(

@@ -94,6 +94,12 @@ impl Quorum {
         self.commit();
     }
 
+    fn publish(&mut self, id: i32, fact: &str) {
+        let (broker_id, values) = (NodeId(id), vec![(fact.to_owned(), "true".to_owned())]);
+        (self.controller).append_own(vec![BrokerDefaultsV1 { broker_id, values }.into()]);
+        self.drain();
+    }
+
     fn incoming(&self) -> Vec<NodeId> {
         let moving = self.controller.committed().reassignments();
         moving.flat_map(|(_, it)| it.incoming_replicas()).collect()
@@ -132,6 +138,42 @@ fn nearly_full_disk_sheds_replicas_until_the_target_runs_out_of_space() {
 }
 
 #[test]
+fn no_move_starts_before_a_broker_has_reported_its_disk() {
+    let mut quorum = cluster(2, 3, 6, 2);
+    quorum.publish(3, "seedlog.reports.load");
+    quorum.set("seedlog.balance.auto.enable", "true");
+    for id in [1, 2] {
+        quorum.report(id, (6 * GB, 100 * GB), |_| GB);
+    }
+    quorum.run(5_000);
+    assert_eq!(quorum.incoming(), []);
+
+    quorum.report(3, (0, 3 * GB), |_| GB);
+    quorum.run(1_000);
+    assert_eq!(quorum.incoming(), [NodeId(3); 2]);
+}
+
+#[test]
+fn no_bytes_move_while_a_broker_reports_no_sizes() {
+    let mut quorum = cluster(3, 4, 9, 2);
+    quorum
+        .controller
+        .append_own(vec![BalancingV1::default().into()]);
+    quorum.set("seedlog.balance.auto.enable", "true");
+    for _ in 0..2 {
+        for (id, disk) in [
+            (1, (6 * GB, 7 * GB)),
+            (2, (6 * GB, 100 * GB)),
+            (4, (0, 100 * GB)),
+        ] {
+            quorum.report(id, disk, |_| GB);
+        }
+        quorum.run(6_000);
+        assert_eq!(quorum.incoming(), []);
+    }
+}
+
+#[test]
 fn decommission_is_rejected_while_its_replicas_fit_nowhere() {
     let mut quorum = cluster(2, 3, 4, 2);
     let decommission = BalanceCommand::Decommission {
@@ -159,9 +201,7 @@ fn decommission_is_rejected_while_its_replicas_fit_nowhere() {
 #[test]
 fn new_partitions_avoid_a_nearly_full_disk_unless_they_need_it() {
     let mut quorum = cluster(0, 3, 0, 0);
-    let values = vec![("seedlog.disk.nearly.full".to_owned(), "true".to_owned())];
-    let broker_id = NodeId(2);
-    (quorum.controller).append_own(vec![BrokerDefaultsV1 { broker_id, values }.into()]);
+    quorum.publish(2, "seedlog.disk.nearly.full");
 
     for (name, factor, expected) in [("two", 2, 0), ("three", 3, 12)] {
         quorum.create_placed(name, 12, factor);
@@ -173,7 +213,7 @@ fn new_partitions_avoid_a_nearly_full_disk_unless_they_need_it() {
             .partitions();
         let on_full = partitions
             .iter()
-            .filter(|it| it.replicas.contains(&broker_id));
+            .filter(|it| it.replicas.contains(&NodeId(2)));
         assert_eq!(on_full.count(), expected);
     }
 }
