@@ -11,6 +11,7 @@ fn status_names_the_remedy_for_transactions_whose_internal_topics_were_deleted()
     side.produce("t", "behind");
     side.ok("cluster status --check");
 
+    side.ok("topic alter __transaction_state --config seedlog.protected=false");
     let mut admin = side.leader("t", 0).1;
     assert_eq!(admin.delete_topic("__transaction_state").unwrap(), 0);
     Status::await_failed(side.0[0], &[], &["lost its coordinator's state"]);

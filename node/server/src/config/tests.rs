@@ -178,7 +178,7 @@ fn unsupported_settings_are_rejected() {
         ),
         (
             "create.topic.policy.class.name=org.example.Policy",
-            "policies for new topics",
+            "seedlog.topic.rule.",
         ),
         ("remote.log.storage.system.enable=true", "storage.url"),
         ("seedlog.remote.storage.url=file:///a", "system.enable"),

@@ -89,6 +89,8 @@ fn slow_load_rejects_requests_but_not_heartbeats() {
 #[test]
 fn read_of_an_abandoned_load_does_not_reach_the_next_shard() {
     let mut host = stuck_in_a_load();
+    let unprotect = crate::test_requests::set_config_request(OFFSETS, "seedlog.protected", "false");
+    host.round_trip(1, &unprotect);
     host.delete_topic(OFFSETS);
     assert_eq!(host.committed("g"), Err(NOT_COORDINATOR));
     assert_eq!(host.round_trip(3, &find("g")).error_code, 0);

@@ -218,6 +218,12 @@ fn transaction_without_a_coordinator_is_reported_until_it_is_aborted_also_after_
     host.wait(20_000);
     assert_eq!(message(&host), "");
 
+    let unprotect = crate::test_requests::set_config_request(
+        "__transaction_state",
+        "seedlog.protected",
+        "false",
+    );
+    host.poll(1, &unprotect);
     let delete = DeleteTopicsRequestData::default()
         .with_topic_names(vec![text("__transaction_state")])
         .with_timeout_ms(10_000);
