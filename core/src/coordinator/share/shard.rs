@@ -122,7 +122,7 @@ impl StateShard {
                 _,
             ) => Snapshot {
                 position: position.or_else(|| stored?.position),
-                ..initialized(stored, state_epoch, start)?
+                ..initialized(stored, state_epoch, start, position)?
             },
             (op, Some(stored)) => updated(stored, op, self.planted)?,
             (op, None) => unreachable!("{op:?} needs a state"),
@@ -247,12 +247,19 @@ fn is_stale(position: Option<JobPosition>, stored: &Snapshot) -> bool {
 }
 
 /// Kafka replaces the state in any case, so that a delayed duplicate moves a running group. Here it changes nothing.
-fn initialized(
+pub(super) fn initialized(
     stored: Option<&Snapshot>,
     state_epoch: i32,
     start: i64,
+    position: Option<JobPosition>,
 ) -> Result<Snapshot, ErrorCode> {
-    match stored {
+    // A group's epochs repeat once the offsets topic has lost its last records, so they decide only within one job.
+    let is_same_job = |stored: &&Snapshot| {
+        position
+            .zip(stored.position)
+            .is_none_or(|(new, old)| new == old)
+    };
+    match stored.filter(|it| start == UNSET || is_same_job(it)) {
         Some(stored) if start == UNSET || state_epoch == stored.state_epoch => Ok(stored.clone()),
         Some(stored) if state_epoch != ANY_EPOCH && state_epoch < stored.state_epoch => {
             Err(ErrorCode::FencedStateEpoch)

@@ -74,6 +74,28 @@ fn snapshot_keeps_its_format() {
 }
 
 #[test]
+fn later_job_sets_the_start_offset_although_the_group_has_lost_its_epoch() {
+    let job = |epoch| {
+        Some(JobPosition::new(
+            TopicIdPartition::new(Uuid([8; 16]), 1),
+            Epoch(epoch),
+            40,
+        ))
+    };
+    let stored = Snapshot {
+        position: job(1),
+        ..Snapshot::decode(VALUE).unwrap()
+    };
+    let start = |state_epoch, position| {
+        let next = super::shard::initialized(Some(&stored), state_epoch, 298, position);
+        next.ok().map(|it| it.progress.start())
+    };
+    assert_eq!([start(3, job(2)), start(2, job(2))], [Some(298); 2]);
+    assert_eq!([start(3, job(1)), start(3, None)], [Some(100); 2]);
+    assert_eq!(start(2, job(1)), None);
+}
+
+#[test]
 fn truncated_record_is_corrupt() {
     assert!((0..KEY.len()).all(|len| decode_key(&KEY[..len]).is_err()));
     assert!((0..VALUE.len()).all(|len| Snapshot::decode(&VALUE[..len]).is_err()));
