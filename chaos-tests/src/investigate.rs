@@ -110,15 +110,17 @@ pub(crate) fn repro(run: &Run) -> Outcome {
     Ok(report.is_ok())
 }
 
+fn faults(capsule: &Capsule) -> usize {
+    let all = capsule.plan.faults.iter();
+    all.filter(|fault| !matches!(fault.what, Fault::Limit { .. }))
+        .count()
+}
+
 pub(crate) fn shrink(arguments: &Shrink) -> Outcome {
     let run = &arguments.run;
     // `shrink` accepts a capsule whose file name is a number.
     let seed = run.seed().filter(|_| !run.what.is_file());
     let capsule = run.capsule(seed)?;
-    let Some(shrunk) = shrink::shrink(&capsule) else {
-        outln!("it does not fail");
-        return Ok(false);
-    };
     let mut path = match seed {
         Some(seed) => {
             let bug = capsule
@@ -132,16 +134,25 @@ pub(crate) fn shrink(arguments: &Shrink) -> Outcome {
         None => run.what.clone(),
     };
     path.as_mut_os_string().push(".min");
-    write(&path, &shrunk.capsule.to_string())?;
-    outln!("{}", replayed_from(shrunk.report, &path, &capsule, ""));
-    let faults = |capsule: &Capsule| {
-        capsule
-            .plan
-            .faults
-            .iter()
-            .filter(|fault| !matches!(fault.what, Fault::Limit { .. }))
-            .count()
+
+    // Each gain is saved at once, so that an interrupted search leaves its best capsule.
+    let mut saved = Ok(());
+    let mut on_progress = |best: &shrink::Shrunk| {
+        saved = write(&path, &best.capsule.to_string());
+        eprintln!(
+            "run {}: {} faults, in {}",
+            best.runs,
+            faults(&best.capsule),
+            path.display()
+        );
     };
+    let Some(shrunk) = shrink::shrink(&capsule, &mut on_progress) else {
+        outln!("it does not fail");
+        return Ok(false);
+    };
+    saved?;
+
+    outln!("{}", replayed_from(shrunk.report, &path, &capsule, ""));
     outln!(
         "{} faults of {} left after {} runs: {}",
         faults(&shrunk.capsule),

@@ -24,12 +24,12 @@ pub struct Shrunk {
 
 /// Reduces the faults, duration, clients and topics of a failing run. Only the same failure counts.
 ///
-/// `None` if the capsule does not fail.
+/// `on_progress` gets the first failing capsule and each smaller one. `None` if the capsule does not fail.
 #[must_use]
-pub fn shrink(capsule: &Capsule) -> Option<Shrunk> {
+pub fn shrink(capsule: &Capsule, on_progress: &mut dyn FnMut(&Shrunk)) -> Option<Shrunk> {
     let report = run(capsule);
     let fails = Some(fingerprint(&report)?);
-    let mut best = Shrunk {
+    let best = Shrunk {
         capsule: Capsule {
             fails,
             ..capsule.clone()
@@ -37,19 +37,31 @@ pub fn shrink(capsule: &Capsule) -> Option<Shrunk> {
         report,
         runs: 1,
     };
+    on_progress(&best);
+
+    let mut search = Search { best, on_progress };
     for _ in 0..MAX_ROUNDS {
-        let before = best.capsule.clone();
-        best.shorten();
-        best.remove_faults();
-        best.reduce_parts();
-        best.close_gaps();
-        if best.capsule == before {
+        let before = search.best.capsule.clone();
+        search.shorten();
+        search.remove_faults();
+        search.reduce_parts();
+        search.close_gaps();
+        if search.best.capsule == before {
             break;
         }
     }
-    best.shorten();
-    best.report = best.capsule.run(&Watch::default());
-    Some(best)
+    search.shorten();
+
+    let report = search.best.capsule.run(&Watch::default());
+    Some(Shrunk {
+        report,
+        ..search.best
+    })
+}
+
+struct Search<'a> {
+    best: Shrunk,
+    on_progress: &'a mut dyn FnMut(&Shrunk),
 }
 
 fn run(capsule: &Capsule) -> Report {
@@ -59,30 +71,31 @@ fn run(capsule: &Capsule) -> Report {
     })
 }
 
-impl Shrunk {
+impl Search<'_> {
     /// Keeps an edit if the run still fails in the same way.
     fn attempt(&mut self, edit: impl FnOnce(&mut Capsule)) -> bool {
-        let mut candidate = self.capsule.clone();
+        let mut candidate = self.best.capsule.clone();
         edit(&mut candidate);
         // Removing a fault can remove the workload that a limit names.
         let parts = candidate.scenario().parts();
         candidate.plan.faults.retain(|fault| {
             limit(fault).is_none_or(|(name, _)| parts.iter().any(|(part, _)| part == name))
         });
-        self.runs += 1;
+        self.best.runs += 1;
         let report = run(&candidate);
-        let is_same = fingerprint(&report) == self.capsule.fails;
+        let is_same = fingerprint(&report) == self.best.capsule.fails;
         if is_same {
-            (self.capsule, self.report) = (candidate, report);
+            (self.best.capsule, self.best.report) = (candidate, report);
+            (self.on_progress)(&self.best);
         }
         is_same
     }
 
     /// Ends the safety phase soon after the failure, or sooner still.
     fn shorten(&mut self) {
-        let after = failed_after(&self.report).expect("the best run fails");
+        let after = failed_after(&self.best.report).expect("the best run fails");
         let after = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
-        let length = after.min(self.capsule.lasting_ms.unwrap_or(after));
+        let length = after.min(self.best.capsule.lasting_ms.unwrap_or(after));
         let overtime = self.size("overtime-ms");
         for millis in [length / 4, length / 2, after, after + 1_000] {
             let edit = |capsule: &mut Capsule| {
@@ -93,6 +106,7 @@ impl Shrunk {
                 }
             };
             if self
+                .best
                 .capsule
                 .lasting_ms
                 .is_none_or(|now| millis < now || overtime > 0)
@@ -113,15 +127,16 @@ impl Shrunk {
                 .filter(|fault| limit(fault).is_none())
                 .count()
         };
-        self.capsule
+        self.best
+            .capsule
             .plan
             .faults
             .sort_by_key(|fault| limit(fault).is_some());
-        let mut width = count(&self.capsule);
+        let mut width = count(&self.best.capsule);
         while width > 0 {
             let mut at = 0;
-            while at < count(&self.capsule) {
-                let range = at..count(&self.capsule).min(at + width);
+            while at < count(&self.best.capsule) {
+                let range = at..count(&self.best.capsule).min(at + width);
                 if !self.attempt(|capsule| drop(capsule.plan.faults.drain(range))) {
                     at += width;
                 }
@@ -129,14 +144,14 @@ impl Shrunk {
             width = if width == 1 {
                 0
             } else {
-                width.min(count(&self.capsule)).div_ceil(2)
+                width.min(count(&self.best.capsule)).div_ceil(2)
             };
         }
     }
 
     fn size(&self, name: &str) -> usize {
-        let parts = self.capsule.scenario().parts();
-        let limits = self.capsule.plan.faults.iter().filter_map(limit);
+        let parts = self.best.capsule.scenario().parts();
+        let limits = self.best.capsule.plan.faults.iter().filter_map(limit);
         let sizes = parts
             .iter()
             .map(|(part, size)| (part.as_str(), *size))
@@ -150,7 +165,7 @@ impl Shrunk {
 
     /// Removes clients, topics and partitions.
     fn reduce_parts(&mut self) {
-        for (part, _) in self.capsule.scenario().parts() {
+        for (part, _) in self.best.capsule.scenario().parts() {
             let size = self.size(&part);
             let mut sizes = vec![0, 1, size.div_ceil(2)];
             sizes.dedup();
@@ -165,7 +180,7 @@ impl Shrunk {
     /// Moves timed faults earlier by shortening the gaps between them.
     fn close_gaps(&mut self) {
         let mut times = vec![0];
-        for fault in &self.capsule.plan.faults {
+        for fault in &self.best.capsule.plan.faults {
             if let Trigger::At(at) = fault.when {
                 times.push(at);
             }

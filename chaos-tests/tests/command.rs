@@ -193,7 +193,9 @@ fn shrinking_reduces_faults_time_clients_and_topics() {
     let capsule = Capsule::from_text(text).unwrap();
     let original = capsule.run(&Watch::default()).to_string();
     assert!(original.contains("3 topics, 7 partitions"), "{original}");
-    let shrunk = shrink(&capsule).unwrap();
+    let mut saved = Vec::new();
+    let shrunk = shrink(&capsule, &mut |best| saved.push(best.capsule.clone())).unwrap();
+    assert!(saved.len() > 2 && saved.last() == Some(&shrunk.capsule));
     let report = shrunk.report.to_string();
     assert!(
         report.contains("1 topic, 1 partition, 1 client,"),
