@@ -88,7 +88,8 @@ fn relieve(root: &Path) {
     let mut input = producer.stdin.take().expect("it is piped");
     let mut least_free = u64::MAX;
     for number in 0..RECORDS {
-        writeln!(input, "{number}:{:0985}", 0).expect("the producer runs");
+        let line = format!("{number}:{:0985}\n", 0);
+        input.write_all(line.as_bytes()).expect("the producer runs");
         // A removed replica's files stay for a minute, so the last part of the disk must take longer than that to fill.
         if number > RECORDS / 2 && number % 250 == 0 {
             thread::sleep(Duration::from_secs(1));
