@@ -12,6 +12,9 @@ use crate::{
     time::Instant,
 };
 
+/// A look at a size is cheap, and a new controller moves nothing until it has all of them.
+const SLICES_PER_REPORT: usize = 4;
+
 #[derive(Debug, Default)]
 pub(super) struct LoadSurvey {
     /// Whether the driver has measured the volume since the last slice.
@@ -70,7 +73,9 @@ impl LoadSurvey {
             ..LoadReport::default()
         };
         let mut deleted_bytes = 0;
-        for slot in self.scan.next_slice(services.partitions, services.planted) {
+        let slices = [(); SLICES_PER_REPORT]
+            .map(|()| self.scan.next_slice(services.partitions, services.planted));
+        for slot in slices.into_iter().flatten() {
             let bytes = match replica_size(services.partitions, services.closed_sizes, slot) {
                 ClosedSize::Pending => continue,
                 ClosedSize::Known(bytes) => bytes,

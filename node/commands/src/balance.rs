@@ -158,6 +158,9 @@ async fn follow(
         "Plan: {} partition(s) to change, {} already moving.",
         plan.queued, plan.in_progress
     ))?;
+    if let Some(obstacle) = &plan.obstacle {
+        print(format_args!("The plan may change: {obstacle}."))?;
+    }
     if options.dry_run || options.no_wait {
         return Ok(None);
     }

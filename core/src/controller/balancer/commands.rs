@@ -20,13 +20,18 @@ use crate::{
     time::Instant,
 };
 
+/// How long a command waits for the brokers' reports. It then plans with what is known, before its client gives up: the moves
+/// themselves wait on.
+const REPORTS_WAIT_MS: u64 = 4_000;
+
 /// The error is the reason why the command cannot work.
 type Outcome = Result<Decision<BalanceReport>, String>;
 
 /// The commands that wait for their plans, or behind one that does.
 #[derive(Debug, Default)]
 pub(super) struct Commands {
-    queue: VecDeque<(Ticket, BalanceCommand)>,
+    /// Each with the time at which it arrived.
+    queue: VecDeque<(Ticket, BalanceCommand, Instant)>,
     /// The plan of the first.
     plan: Option<Sliced<Plan>>,
 }
@@ -38,8 +43,13 @@ impl Commands {
 }
 
 impl Balancer {
-    pub(in crate::controller) fn queue(&mut self, ticket: Ticket, command: BalanceCommand) {
-        self.commands.queue.push_back((ticket, command));
+    pub(in crate::controller) fn queue(
+        &mut self,
+        now: Instant,
+        ticket: Ticket,
+        command: BalanceCommand,
+    ) {
+        self.commands.queue.push_back((ticket, command, now));
     }
 
     /// Works on the first command, and returns its outcome once it has one.
@@ -49,24 +59,31 @@ impl Balancer {
         image: &MetadataImage,
         context: &DecisionContext<'_>,
     ) -> Option<(Ticket, Outcome)> {
-        let (ticket, command) = *self.commands.queue.front()?;
+        let (ticket, command, arrival) = *self.commands.queue.front()?;
         let is_planned = matches!(
             command,
             BalanceCommand::Rebalance { .. } | BalanceCommand::Decommission { .. }
         );
-        if is_planned && self.loads.awaits_reports(now, image) {
+        let awaits_reports = self.loads.awaits_reports(now, image);
+        if is_planned && awaits_reports && now < arrival.plus_millis(REPORTS_WAIT_MS) {
             self.commands.plan = None;
             return None;
         }
 
-        let outcome = self.command(image, context, command).transpose()?;
+        let mut outcome = self.command(image, context, command).transpose()?;
+        if let Ok(decision) = outcome.as_mut()
+            && awaits_reports
+        {
+            let wait = || "the brokers are still reporting their replicas' sizes".to_owned();
+            decision.reply.obstacle.get_or_insert_with(wait);
+        }
         self.commands.queue.pop_front();
         self.commands.plan = None;
         Some((ticket, outcome))
     }
 
     pub(in crate::controller) fn into_tickets(self) -> impl Iterator<Item = Ticket> {
-        self.commands.queue.into_iter().map(|(ticket, _)| ticket)
+        self.commands.queue.into_iter().map(|(ticket, ..)| ticket)
     }
 
     /// Changes the goals, or returns `None` until the command's plan is whole. Repeating a command is harmless.

@@ -74,7 +74,7 @@ impl Controller {
                 if let Some(command) = BalanceCommand::from_request(data) {
                     let command =
                         command.map_err(|text| ApiError::new(ErrorCode::InvalidRequest, text))?;
-                    leading.balancer.queue(ticket, command);
+                    leading.balancer.queue(now, ticket, command);
                     return Ok(None);
                 }
                 let decision = alter_reassignments(image, &context, data);

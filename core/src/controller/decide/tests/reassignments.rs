@@ -72,7 +72,7 @@ fn command(fixture: &Fixture, command: BalanceCommand) -> Result<Decision<Balanc
         Some(Ok(command))
     );
     let mut balancer = Balancer::default();
-    balancer.queue(crate::controller::Ticket(1), command);
+    balancer.queue(Instant::ORIGIN, crate::controller::Ticket(1), command);
     let (_, outcome) = balancer
         .poll_command(Instant::ORIGIN, &fixture.image, &fixture.context())
         .unwrap();

@@ -145,7 +145,16 @@ fn no_move_starts_before_a_broker_has_reported_its_disk() {
     for id in [1, 2] {
         quorum.report(id, (6 * GB, 100 * GB), |_| GB);
     }
+    quorum.command(REBALANCE);
     quorum.run(5_000);
+    assert!(
+        quorum
+            .response()
+            .unwrap()
+            .obstacle
+            .unwrap()
+            .contains("reporting")
+    );
     assert_eq!(quorum.incoming(), []);
 
     quorum.report(3, (0, 3 * GB), |_| GB);
