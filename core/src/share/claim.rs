@@ -24,7 +24,7 @@ pub(super) fn suspect_threshold(limit: i16) -> i16 {
 pub(crate) type Acquired = (Range<Offset>, i16);
 
 /// The remaining allowance of one fetch in one partition.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Claim {
     fetch: u64,
     left: i64,

@@ -58,6 +58,23 @@ fn acknowledge(
 }
 
 #[test]
+fn fetch_reads_only_as_far_as_it_will_get_records_that_have_failed() {
+    let window = &mut Window::new(&Progress::at(0));
+    let claim = Claim::new(1, 80, false, Isolation::Quarantined);
+    assert_eq!(window.reach(0..50, &claim, &SETTINGS), 50);
+
+    let mut reaches = Vec::new();
+    for _ in 0..SETTINGS.delivery_limit {
+        let reach = window.reach(0..80, &claim, &SETTINGS);
+        let (offsets, _) = fetch(window, "a", 0..80, 80, false).remove(0);
+        assert_eq!(offsets, 0..reach);
+        acknowledge(window, "a", offsets, RELEASE).unwrap();
+        reaches.push(reach);
+    }
+    assert_eq!(reaches, [80, 80, 80, 40, 1]);
+}
+
+#[test]
 fn start_offset_passes_only_complete_records() {
     let window = &mut Window::new(&Progress::at(0));
     assert_eq!(fetch(window, "a", 0..10, 4, true), [(0..4, 1)]);

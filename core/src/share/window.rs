@@ -148,6 +148,48 @@ impl Window {
         spans.any(|span| span.isolation(settings) == Isolation::Quarantined)
     }
 
+    /// Returns the end of the records among `offsets` that a claim would reserve. It may take far fewer than it has left, if they
+    /// have failed before or the window is full.
+    pub(crate) fn reach(
+        &self,
+        offsets: Range<Offset>,
+        claim: &Claim,
+        settings: &ShareSettings,
+    ) -> Offset {
+        let (mut from, mut claim) = (offsets.start, claim.clone());
+        while let Some(first) = self.next_available(from, settings)
+            && first < offsets.end
+            && !claim.is_full()
+            && let Some((end, deliveries)) = self.admit(first, &mut claim, settings)
+        {
+            from = end.min(first + claim.left());
+            claim.add(first..from, deliveries.saturating_add(1));
+        }
+        from.min(offsets.end)
+    }
+
+    /// Returns the end and the delivery count of the available records at `first`, if a claim takes any of them.
+    fn admit(
+        &self,
+        first: Offset,
+        claim: &mut Claim,
+        settings: &ShareSettings,
+    ) -> Option<(Offset, i16)> {
+        let room = if claim.is_exact() {
+            settings.max_locks
+        } else {
+            RECORDS_MAX
+        };
+        let span = self.spans_in(first..first + 1).next();
+        let fresh = (self.start.saturating_add(room), 0);
+        let (end, deliveries) = span.map_or(fresh, |(_, span)| (span.end, span.deliveries));
+
+        let isolation = self.isolation_at(first, settings);
+        let is_admitted = !(claim.is_exact() && claim.is_full())
+            && claim.admits(isolation, deliveries, end - first, settings.delivery_limit);
+        is_admitted.then_some((end, deliveries))
+    }
+
     /// Reserves the available records of a batch, as far as the claim allows. Returns whether there were any.
     pub(crate) fn reserve(
         &mut self,
@@ -161,25 +203,10 @@ impl Window {
             .next_available(from, settings)
             .filter(|first| *first < batch.end)
         {
-            let room = if claim.is_exact() {
-                settings.max_locks
-            } else {
-                RECORDS_MAX
-            };
-            let span = self.spans_in(first..first + 1).next();
-            let fresh = (self.start.saturating_add(room), 0);
-            let (end, deliveries) = span.map_or(fresh, |(_, span)| (span.end, span.deliveries));
-            if (claim.is_exact() && claim.is_full())
-                || !claim.admits(
-                    self.isolation_at(first, settings),
-                    deliveries,
-                    end - first,
-                    settings.delivery_limit,
-                )
-            {
+            let Some((end, deliveries)) = self.admit(first, claim, settings) else {
                 claim.close();
                 break;
-            }
+            };
             from = end.min(batch.end);
             if claim.is_exact() {
                 from = from.min(first + claim.left());

@@ -20,7 +20,7 @@ use crate::{
     protocol::ErrorCode,
     remote::cache::FetchId,
     replication::{Partition, RemoteRead, SlotId, Tiers},
-    share::{Claim, Isolation, ShareKey, ShareSettings},
+    share::{Claim, Isolation, ShareKey, ShareSettings, Window},
     storage::Part,
     time::Instant,
 };
@@ -276,7 +276,8 @@ impl Search {
         if target.futile.is_some_and(|(read, _)| read == visit.read) {
             return None;
         }
-        let needed = partition.window()?.isolation_at(visit.read.0, &cx.settings);
+        let window = partition.window()?;
+        let needed = window.isolation_at(visit.read.0, &cx.settings);
         if needed > visit.isolation? {
             return None;
         }
@@ -300,7 +301,7 @@ impl Search {
             form: ReadForm::Range(RangeOptions {
                 settled: replica.high_watermark(),
                 listing: (!visit.is_measuring)
-                    .then(|| listing(cx.services, slot, visit, &cx.settings)),
+                    .then(|| listing(cx.services, (slot, window), visit, &cx.settings)),
                 ..RangeOptions::default()
             }),
             id: ReadId(SHARE_READS + id),
@@ -415,13 +416,14 @@ impl Search {
 /// Asks for the headers of about as many records as the visit can take.
 fn listing(
     services: &Services<'_>,
-    slot: SlotId,
+    (slot, window): (SlotId, &Window),
     visit: &Visit,
     settings: &ShareSettings,
 ) -> Listing {
     let (from, limit) = visit.read;
     let records = visit.claim.left().min(settings.max_locks);
-    let until = from.saturating_add(records).min(limit);
+    let offsets = from..from.saturating_add(records).min(limit);
+    let until = window.reach(offsets, &visit.claim, settings).max(from + 1);
     let log = services.partitions.get(slot).map(Partition::log);
     let has_aborted = |log: &Log| log.aborted_transactions(from, until).next().is_some();
     Listing {
