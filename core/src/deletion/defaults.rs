@@ -198,13 +198,6 @@ impl Defaults {
         {
             agreed.insert(DELETE_TOPICS.name.to_owned(), "false".to_owned());
         }
-        let is_alike = |pair: &[(NodeId, Layers<'_>)]| {
-            let (one, other) = (pair[0].1, pair[1].1);
-            one.fixed() == other.fixed() && one.per_broker() == other.per_broker()
-        };
-        if layers.windows(2).all(is_alike) {
-            return agreed;
-        }
         for &setting in &*SETTINGS {
             let mut by_value: BTreeMap<i64, Vec<String>> = BTreeMap::new();
             for (id, layers) in &layers {
