@@ -165,7 +165,7 @@ impl Follower {
 }
 
 /// Performs all file operations, and returns the position of the next fetch.
-fn settle(broker: &mut Broker, disk: &mut Disk) -> FetchPosition {
+pub(super) fn settle(broker: &mut Broker, disk: &mut Disk) -> FetchPosition {
     while !broker.waiting.is_empty() {
         broker.storage_step(0, disk);
     }

@@ -281,6 +281,22 @@ fn follower_that_lagged_joins_again_only_with_its_backlog() {
 }
 
 #[test]
+fn follower_that_is_stuck_on_one_partition_joins_again_only_with_its_backlog() {
+    let (mut leader, view) = (leadership(&[1, 2, 3], &[1, 2, 3]), view(2, 1));
+    leader.on_end(12, at(1));
+    leader.count_local(12);
+    fetched(&mut leader, &fetch(2, 12), true, 11, &view);
+    fetched(&mut leader, &fetch(3, 11), true, 11, &view);
+    leader.update_straggler(11, &view);
+    assert!(leader.remove_straggler(false, &view).is_some());
+    leader.on_metadata(&assignment(&[1, 2, 3], &[1, 2], 6));
+
+    assert!(fetched(&mut leader, &fetch(3, 11), true, 11, &view).is_none());
+    assert_eq!(leader.high_watermark(&view), Some(12));
+    assert!(fetched(&mut leader, &fetch(3, 12), true, 12, &view).is_some());
+}
+
+#[test]
 fn removal_of_one_member_sets_no_other_follower_back() {
     let mut leader = leadership(&[1, 2, 3], &[1, 2]);
     leader.on_end(20, at(1_000));

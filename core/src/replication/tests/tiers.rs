@@ -176,3 +176,18 @@ fn tiered_follower_takes_the_producers_once_from_its_leader_for_a_start_that_it_
     let query = follower.fall_out_of_range();
     assert!(!follower.offer_producers(query, 4));
 }
+
+#[test]
+fn tiered_follower_takes_the_producers_again_after_each_restart_of_its_log() {
+    let mut follower = Follower::new(4).tiered(None);
+    let query = follower.fall_out_of_range();
+    assert!(follower.offer_producers(query, 4));
+
+    follower.fall_out_of_range();
+    follower.respond_with_offset(8);
+    follower.finish_truncation();
+    assert_eq!(follower.partition().log().start(), 8);
+    follower.position = super::following::settle(&mut follower.broker, &mut follower.disk);
+    let query = follower.fall_out_of_range();
+    assert!(follower.offer_producers(query, 8));
+}

@@ -68,6 +68,30 @@ fn leader_that_alone_holds_its_removal_is_elected_to_commit_it() {
 }
 
 #[test]
+fn leader_of_two_idle_voters_that_resigns_before_its_removal_is_committed_finishes_it() {
+    let (mut quorum, leader) = settled(1, 2, 0);
+    let other = 3 - leader;
+    quorum.isolate(leader);
+    change(&mut quorum, leader, &[other]);
+    quorum.run(10_000);
+    assert_eq!(quorum.leader(), None);
+
+    quorum.heal();
+    assert_eq!(settle(&mut quorum), other);
+}
+
+#[test]
+fn voter_change_of_an_idle_quorum_holds_back_the_next_until_it_is_committed() {
+    let (mut quorum, leader) = settled(1, 3, 1);
+    assert!(quorum.live(leader).raft.may_change_voters());
+    change(&mut quorum, leader, &[1, 2, 3, 4]);
+    assert!(!quorum.live(leader).raft.may_change_voters());
+
+    assert_eq!(settle(&mut quorum), leader);
+    assert!(quorum.live(leader).raft.may_change_voters());
+}
+
+#[test]
 fn election_succeeds_although_one_of_two_survivors_missed_an_addition() {
     for is_new_voter_behind in [true, false] {
         let (mut quorum, leader) = settled(1, 2, 1);
