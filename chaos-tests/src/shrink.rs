@@ -4,12 +4,17 @@ use seedlog_sim::{
     plan::{Fault, PlannedFault, Trigger},
     report::Report,
     run::Watch,
+    time::SimTime,
 };
 
 use crate::capsule::{Capsule, failed_after, fingerprint};
 
 /// One reduction can enable another, but later rounds rarely gain much.
 const MAX_ROUNDS: usize = 3;
+
+/// How much later than the best run a smaller one may fail. Most edits make the run pass, and its healing and final reads would
+/// take most of the time.
+const DELAY_MS_MAX: u64 = 10_000;
 
 /// The result of shrinking a capsule.
 #[derive(Clone, Debug)]
@@ -27,7 +32,7 @@ pub struct Shrunk {
 /// `on_progress` gets the first failing capsule and each smaller one. `None` if the capsule does not fail.
 #[must_use]
 pub fn shrink(capsule: &Capsule, on_progress: &mut dyn FnMut(&Shrunk)) -> Option<Shrunk> {
-    let report = run(capsule);
+    let report = run(capsule, SimTime::NEVER);
     let fails = Some(fingerprint(&report)?);
     let best = Shrunk {
         capsule: Capsule {
@@ -64,9 +69,10 @@ struct Search<'a> {
     on_progress: &'a mut dyn FnMut(&Shrunk),
 }
 
-fn run(capsule: &Capsule) -> Report {
+fn run(capsule: &Capsule, abandon_at: SimTime) -> Report {
     capsule.run(&Watch {
         trace_lines: 0,
+        abandon_at,
         ..Watch::default()
     })
 }
@@ -82,7 +88,8 @@ impl Search<'_> {
             limit(fault).is_none_or(|(name, _)| parts.iter().any(|(part, _)| part == name))
         });
         self.best.runs += 1;
-        let report = run(&candidate);
+        let failed_at = self.best.report.findings.failed[0].at;
+        let report = run(&candidate, failed_at.plus_millis(DELAY_MS_MAX));
         let is_same = fingerprint(&report) == self.best.capsule.fails;
         if is_same {
             (self.best.capsule, self.best.report) = (candidate, report);

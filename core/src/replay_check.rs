@@ -12,11 +12,15 @@
 use std::{
     collections::BTreeMap,
     fmt::{Debug, Display},
+    ops::Range,
 };
 
 use bytes::Bytes;
 
-use crate::storage::{DirEntry, FileId, FileOp, FilePath, OpResult, StorageFault};
+use crate::{
+    ids::{NodeId, Offset, TopicPartition, Uuid},
+    storage::{DirEntry, FileId, FileOp, FilePath, OpResult, StorageFault},
+};
 
 /// Performs a file operation at once. It must drop every write.
 pub type Perform<'disk> = dyn FnMut(FileOp) -> Result<OpResult, StorageFault> + 'disk;
@@ -28,6 +32,23 @@ pub struct Comparison {
     pub machine: &'static str,
     /// The first difference.
     pub difference: Option<String>,
+}
+
+/// What one replica knows of the idempotent producers, for a comparison with the other replicas.
+#[derive(Debug)]
+pub struct ReplicaProducers {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// Its topic's id.
+    pub topic_id: Uuid,
+    /// The partition epoch that was assigned last.
+    pub partition_epoch: i32,
+    /// The in-sync replicas of that epoch, if this replica leads.
+    pub led_isr: Vec<NodeId>,
+    /// From the log start offset of both tiers to the high watermark.
+    pub committed: Range<Offset>,
+    /// For each producer id, its epoch and the last offset of its last batch, which is -1 if it has none in that epoch.
+    pub last_batches: BTreeMap<i64, (i16, Offset)>,
 }
 
 /// The part of a machine's state that a load must restore, as named values.

@@ -12,7 +12,7 @@ use seedlog_core::{
     ids::ConnectionId,
     protocol::health::Condition,
     remote::StoreRequest,
-    replay_check::{Comparison, Perform},
+    replay_check::{Comparison, Perform, ReplicaProducers},
     replication::{FlushPolicy, PartitionState},
     storage::FetchReads,
     time::{Instant, Now},
@@ -167,6 +167,10 @@ impl Node for RealBroker {
 
     fn compare_with_replay(&mut self, perform: &mut Perform<'_>) -> Vec<Comparison> {
         self.broker.compare_with_replay(perform)
+    }
+
+    fn replica_producers(&self) -> Vec<ReplicaProducers> {
+        self.broker.replica_producers()
     }
 
     fn fetch_reads(&self) -> FetchReads {

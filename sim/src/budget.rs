@@ -110,6 +110,7 @@ const REBUILT: &[&str] = &[
     "t-0/00000000000000000000.index",
     "t-0/00000000000000000000.timeindex",
     "t-0/00000000000000000000.snapshot",
+    "log-start-offset-checkpoint",
 ];
 /// Files that cannot be rebuilt.
 const NEEDED: &[&str] = &[
@@ -119,7 +120,6 @@ const NEEDED: &[&str] = &[
     "meta.properties",
     "__cluster_metadata-0/quorum-state",
     "recovery-point-offset-checkpoint",
-    "log-start-offset-checkpoint",
 ];
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use seedlog_core::{
     broker::{BrokerConfig, Call, Effect, Identity},
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
     protocol::health::Condition,
-    replay_check::{Comparison, Perform},
+    replay_check::{Comparison, Perform, ReplicaProducers},
     storage::FetchReads,
     time::{Instant, Now},
 };
@@ -42,6 +42,10 @@ pub trait Node {
         Vec::new()
     }
 
+    /// Returns what its replicas know of the idempotent producers.
+    fn replica_producers(&self) -> Vec<ReplicaProducers> {
+        Vec::new()
+    }
     /// Returns the bytes that it holds for clients: requests, responses, reads and downloads.
     fn client_memory(&self) -> usize {
         0

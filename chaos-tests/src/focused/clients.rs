@@ -52,6 +52,34 @@ pub(super) fn failed_writes(mut scenario: Scenario, stream: &mut Stream) -> Scen
         .lasting_ms(7_000)
 }
 
+/// The broker restarts while dead letters are pending, because their topic has no space.
+pub(super) fn dead_letters(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let mut scenario = scenario
+        .topic("t0", 1, FlushPolicy::Durable)
+        .producers(slow_producer())
+        .share_group(2, *stream.pick(&[2, 3]))
+        .dead_letters()
+        .lasting_ms(20_000);
+    for at in (3_000..20_000).step_by(4_000) {
+        let fault = PlannedDiskFault::FailWrite {
+            file: Glob::new("dlq*/*.log"),
+            times: 3,
+            no_space: true,
+            short: false,
+        };
+        let node = NodeId(1);
+        let crash = Fault::After(
+            "disk-full".to_owned(),
+            stream.magnitude(100..=500_000),
+            crash(stream).into(),
+        );
+        scenario = scenario
+            .fault_at(at, Fault::Disk { node, fault })
+            .fault_at(at, crash);
+    }
+    scenario
+}
+
 /// KIP-848 members come and go while others revoke partitions.
 pub(super) fn rebalances(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     for at in (1_000..20_000).step_by(1_500) {

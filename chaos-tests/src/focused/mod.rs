@@ -4,6 +4,7 @@
 
 mod access;
 mod clients;
+mod deletion;
 mod handovers;
 pub(crate) mod healing;
 mod moves;
@@ -12,6 +13,7 @@ mod quorum;
 mod replication;
 mod sasl;
 mod schemas;
+mod tiering;
 mod windows;
 
 use seedlog_sim::{
@@ -50,6 +52,12 @@ pub const PROFILES: &[Profile] = &[
     single(0x05, "audits", clients::audits),
     single(0x06, "corrupt-files", clients::corrupt_files),
     single(0x07, "failed-uploads", replication::failed_uploads),
+    single(0x08, "dead-letters", clients::dead_letters),
+    single(0x09, "corrupt-chunks", tiering::corrupt_chunks),
+    single(0x0a, "late-uploads", tiering::late_uploads),
+    single(0x0b, "corrupt-log-start", deletion::corrupt_log_start),
+    single(0x0c, "mirrored-expiry", deletion::mirrored_expiry),
+    cluster(0x25, "broker-retention", deletion::broker_retention),
     single(0x40, "only-replica", healing::only_replica),
     cluster(0x41, "repair", healing::repair),
     cluster(0x42, "false-alarms", healing::false_alarms),
@@ -80,6 +88,7 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x38, "voter-changes", quorum::voter_changes),
     cluster(0x39, "disk-replacement", quorum::disk_replacement),
     cluster(0x3a, "metadata-snapshots", quorum::metadata_snapshots),
+    cluster(0x3b, "two-voters", quorum::two_voters),
     single(0x58, "access", access::single),
     cluster(0x59, "cluster-access", access::cluster),
     single(0x5c, "credentials", sasl::credentials),

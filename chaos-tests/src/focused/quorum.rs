@@ -27,6 +27,34 @@ pub(super) fn voter_changes(scenario: Scenario, stream: &mut Stream) -> Scenario
     scenario
 }
 
+/// An operator removes one of two idle voters, often the leader, and the two are partitioned before the change is committed.
+pub(super) fn two_voters(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let mut scenario = (scenario.brokers(2))
+        .topic("t0", 1, FlushPolicy::Durable)
+        .replication(2, 1)
+        .producers(Producers::new(1, Acks::All))
+        .short_metadata_log(stream.magnitude(200..=1_000))
+        .lasting_ms(LASTING_MS);
+    for at in (500..LASTING_MS).step_by(7_000) {
+        let partition = Fault::NetworkPartition {
+            blocked: NetworkPath {
+                from: Ends::Node(node_id(0)),
+                to: Ends::Nodes,
+                listener: Some(CONTROL_PLANE),
+            },
+            for_ms: stream.within(1_000..=5_000),
+        };
+        let after_us = stream.magnitude(1..=2_000);
+        scenario = scenario
+            .fault_at(
+                at,
+                Fault::After("voters-changed".to_owned(), after_us, partition.into()),
+            )
+            .fault_at(at, OPERATOR);
+    }
+    scenario
+}
+
 /// One of three voters loses its disk; or two of five do; or one of five, while an operator is at work.
 pub(super) fn disk_replacement(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let (nodes, wipes) = *stream.pick(&[(3, 1), (3, 1), (3, 1), (5, 2), (5, 1)]);

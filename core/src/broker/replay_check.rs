@@ -1,7 +1,10 @@
-//! Compares each of the broker's machines with a replay of its files.
+//! Compares each of the broker's machines with a replay of its files, and shows what other brokers must agree with.
 
 use super::{Broker, Stage};
-use crate::replay_check::{Comparison, Files, Perform};
+use crate::{
+    replay_check::{Comparison, Files, Perform, ReplicaProducers},
+    replication::{Partition, PartitionState, Tiers},
+};
 
 impl Broker {
     /// Changes nothing. The driver must have taken all effects.
@@ -24,5 +27,26 @@ impl Broker {
         let schemas = &coordinators.schemas.shards;
         results.extend(schemas.compare_with_replay(replicas, &env, files));
         results
+    }
+
+    /// Returns the producers of each replica that has loaded them.
+    #[must_use]
+    pub fn replica_producers(&self) -> Vec<ReplicaProducers> {
+        let partitions = self.replicas.partitions().iter().map(|(_, it)| it);
+        let open =
+            partitions.filter(|it| it.state() == PartitionState::Open && it.log().is_appendable());
+        open.map(producers_of).collect()
+    }
+}
+
+fn producers_of(partition: &Partition) -> ReplicaProducers {
+    let (assignment, producers) = (partition.assignment(), partition.log().producers().iter());
+    ReplicaProducers {
+        partition: partition.name().clone(),
+        topic_id: partition.topic_id(),
+        partition_epoch: assignment.partition_epoch,
+        led_isr: (partition.leadership()).map_or_else(Vec::new, |_| assignment.isr.clone()),
+        committed: Tiers::of(partition).start()..partition.high_watermark(),
+        last_batches: (producers.map(|(id, it)| (id, (it.epoch, it.last().last_offset)))).collect(),
     }
 }

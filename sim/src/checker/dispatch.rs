@@ -7,8 +7,8 @@ use super::{
     exemptions, probe_diff::ProbeDiff,
 };
 use crate::{
-    application::Observation, disk::Disk, history::PartitionRef, model::ReferenceModel,
-    node::Probe, time::SimTime,
+    application::Observation, disk::Disk, history::PartitionRef, linking::LinkObservation,
+    model::ReferenceModel, node::Probe, time::SimTime,
 };
 
 /// All checkers of a run, with their findings.
@@ -76,6 +76,12 @@ impl Checkers {
         if let Observation::Mismatch(mismatch) = observation {
             let verdict = &mut findings.verdict(mismatch.audit.name(), moment);
             return exemptions::judge_mismatch(&self.model, mismatch, cause, verdict);
+        }
+        if matches!(
+            observation,
+            Observation::Link(LinkObservation::Requesting(_))
+        ) {
+            self.model.cutover_requested = self.model.cutover_requested.min(moment.at);
         }
         let mut context = Context {
             model: &self.model,

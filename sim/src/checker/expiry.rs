@@ -1,9 +1,17 @@
-//! Expiry: no offset or transactional id expires before the run is as old as the retention that the operator intends.
+//! Expiry: no offset or transactional id expires before the run is as old as the retention that the operator intends. For
+//! a mirrored offset, that time counts from the cutover.
 
 use seedlog_core::event::Event;
 
 use super::{Checker, Seen, Verdict};
-use crate::{model::ReferenceModel, time::SimTime};
+use crate::{
+    linking::{PIPELINE, STRAY_GROUP, UNMATCHED_GROUP},
+    model::ReferenceModel,
+    time::SimTime,
+};
+
+/// The groups that commit nothing in this cluster before the cutover.
+const MIRRORED_GROUPS: [&str; 3] = [PIPELINE, STRAY_GROUP, UNMATCHED_GROUP];
 
 #[derive(Debug)]
 pub(super) struct Expiry;
@@ -31,15 +39,21 @@ impl Checker for Expiry {
             ),
             _ => return,
         };
-        if !model
-            .health
-            .clocks
-            .may_expire(SimTime::START, verdict.moment.at, limit_ms)
-        {
+
+        let now = verdict.at();
+        let since = match event {
+            Event::GroupOffsetsExpired { group, .. }
+                if MIRRORED_GROUPS.contains(&group.as_str()) =>
+            {
+                model.cutover_requested.min(now)
+            }
+            _ => SimTime::START,
+        };
+        if !model.health.clocks.may_expire(since, now, limit_ms) {
             verdict.fail(
                 "state expires only after its retention, in true time",
                 format!(
-                    "broker {} expired {what} with a retention of {limit_ms} ms",
+                    "broker {} expired {what} with a retention of {limit_ms} ms from {since}",
                     node + 1
                 ),
             );

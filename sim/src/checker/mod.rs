@@ -48,6 +48,7 @@ mod inconsistent_offsets;
 mod log_bounds;
 mod log_start;
 mod lost_write;
+pub(crate) mod markers;
 mod metadata_log;
 pub(crate) mod no_panic;
 mod poll_order;

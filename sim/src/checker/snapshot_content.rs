@@ -1,5 +1,5 @@
-//! SnapshotContent: a metadata snapshot, whether written or fetched, holds the state of the committed log at its offset. A node
-//! that loads a snapshot wrongly shows it in the next one that it writes.
+//! SnapshotContent: a metadata snapshot, whether written or fetched, holds the state and the voters of the committed log at its
+//! offset. A node that loads a snapshot wrongly shows it in the next one that it writes.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,13 @@ use seedlog_core::{
     controller::{image::MetadataImage, records::Record},
 };
 
-use super::{Checker, Seen, Verdict};
+use super::{Check, Checker, Seen, Verdict};
 use crate::{
     disk::Disk,
-    model::{METADATA_DIRECTORY, ReferenceModel, metadata_records},
+    model::{METADATA_DIRECTORY, ReferenceModel, Voters, metadata_records, voters_in},
 };
+
+const NAME: &str = "SnapshotContent";
 
 #[derive(Debug, Default)]
 pub(super) struct SnapshotContent {
@@ -27,7 +29,7 @@ pub(super) struct SnapshotContent {
 
 impl Checker for SnapshotContent {
     fn name(&self) -> &'static str {
-        "SnapshotContent"
+        NAME
     }
 
     fn is_incremental(&self) -> bool {
@@ -48,17 +50,32 @@ impl Checker for SnapshotContent {
         }
         if let Some(end) = probe.quorum.snapshot
             && self.checked.insert(node, end) != Some(end)
-            && read_snapshot(disk, end).map(|image| image.state_hash()) != Some(self.hash_at(end))
         {
-            verdict.fail(
-                "a metadata snapshot holds the state of the committed log",
-                format!("broker {}: the snapshot at offset {end} differs", node + 1),
-            );
+            let result = self.check(model, disk, end);
+            verdict.check(result.map_err(|it| it.within(format_args!("broker {}", node + 1))));
         }
     }
 }
 
 impl SnapshotContent {
+    fn check(&mut self, model: &ReferenceModel, disk: &Disk, end: i64) -> Check {
+        let (image, voters) = read_snapshot(disk, end).unzip();
+        ensure!(
+            image.map(|it| it.state_hash()) == Some(self.hash_at(end)),
+            NAME: "a metadata snapshot holds the state of the committed log",
+            "the snapshot at offset {end} differs"
+        );
+
+        // Until the log has a voter set, the configured voters count.
+        let (voters, committed) = (voters.flatten(), model.voter_sets(end).next());
+        ensure!(
+            committed.is_none() || voters.as_ref() == committed,
+            NAME: "a metadata snapshot holds the committed voters",
+            "the snapshot at offset {end} has {voters:?} instead of {committed:?}"
+        );
+        Ok(())
+    }
+
     fn hash_at(&mut self, end: i64) -> u64 {
         let count = self.log.partition_point(|(at, _)| *at <= end);
         if count < self.replayed {
@@ -73,17 +90,18 @@ impl SnapshotContent {
     }
 }
 
-fn read_snapshot(disk: &Disk, end: i64) -> Option<MetadataImage> {
+fn read_snapshot(disk: &Disk, end: i64) -> Option<(MetadataImage, Option<Voters>)> {
     let prefix = format!("{METADATA_DIRECTORY}/{end:020}-");
     let (_, file) = disk
         .files()
         .into_iter()
         .find(|(path, _)| path.contains(&prefix) && path.ends_with(".checkpoint"))?;
     let (content, _) = disk.content(file)?;
-    let mut image = MetadataImage::new();
+    let (mut image, mut voters) = (MetadataImage::new(), None);
     for batch in BatchIter::new(content, 0) {
         let batch = batch.ok()?;
         if batch.header().attributes().is_control() {
+            voters = voters_in(batch.bytes()).or(voters);
             continue;
         }
         for record in Records::open(batch.bytes(), content.len()).ok()?.iter() {
@@ -92,5 +110,5 @@ fn read_snapshot(disk: &Disk, end: i64) -> Option<MetadataImage> {
                 .ok()?;
         }
     }
-    Some(image)
+    Some((image, voters))
 }

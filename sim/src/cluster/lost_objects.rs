@@ -1,4 +1,4 @@
-//! Removes objects from the store, within what brokers can survive: the in-sync replicas have the records, and none can be
+//! Removes or corrupts objects in the store, within what brokers can survive: the in-sync replicas have the records, and none can be
 //! between its proof that the store has them and their deletion.
 
 use seedlog_core::controller::records::RemoteSegmentV1;
@@ -10,6 +10,9 @@ use crate::{
     model::uploads::{self, Uploads, shared_part},
     plan::LostObjects,
 };
+
+/// Of a larger chunk, an audit of the store checks only the length. Its corruption shows when its local records are due for deletion.
+const AUDITED_BYTES_MAX: usize = 64 << 10;
 
 impl Cluster {
     pub(super) fn inject_object_loss(&mut self, objects: LostObjects) -> Effect {
@@ -30,6 +33,10 @@ impl Cluster {
         if segments.is_empty() {
             return Effect::None;
         }
+        if objects == LostObjects::Bit {
+            let attempt = *self.chance.pick(&segments);
+            return self.corrupt_chunk(attempt);
+        }
         if objects == LostObjects::Index {
             segments = vec![*self.chance.pick(&segments)];
         }
@@ -41,6 +48,7 @@ impl Cluster {
                         LostObjects::Chunks => key.ends_with(".chunk"),
                         LostObjects::Index => key.ends_with(".index"),
                         LostObjects::Everything => true,
+                        LostObjects::Bit => unreachable!("it removes no object"),
                     }
             }
         };
@@ -55,6 +63,27 @@ impl Cluster {
         } else {
             Effect::Now
         }
+    }
+
+    /// The largest chunk has the most blocks that stay intact.
+    fn corrupt_chunk(&mut self, attempt: u64) -> Effect {
+        let model = self.checkers.model_mut();
+        let chunks = (self.stores.right.objects.iter_mut()).filter(|(key, content)| {
+            key.ends_with(".chunk")
+                && uploads::attempt_of(key) == Some(attempt)
+                && content.len() <= AUDITED_BYTES_MAX
+                && model.is_intact_object(key)
+        });
+        let Some((key, content)) = chunks.max_by_key(|(_, content)| content.len()) else {
+            return Effect::None;
+        };
+
+        self.stores.has_lost = true;
+        model.see_object_loss(key, content);
+        let mut bytes = content.to_vec();
+        bytes[self.chance.index(content.len())] ^= 1;
+        *content = bytes.into();
+        Effect::Now
     }
 
     fn may_lose_object(&self, partition_ref: PartitionRef, segment: &RemoteSegmentV1) -> bool {

@@ -39,6 +39,7 @@ impl Cluster {
         }
         *due =
             now.plus_millis(stream.magnitude(PAUSE_MS_MIN..=PAUSE_MS_MAX) + now.as_millis() / 20);
+        self.compare_producers(node);
         if !self.checkers.is_checking(NAME) || !self.has_sound_disk(node) {
             return;
         }

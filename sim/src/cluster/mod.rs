@@ -48,6 +48,7 @@ mod operator_faults;
 mod peer_side;
 mod permanent_faults;
 mod plan_runner;
+mod producer_states;
 mod ranges;
 mod rare;
 mod requests;
@@ -115,6 +116,8 @@ pub struct Cluster {
     writes_under_way: u64,
     /// The event to describe, and its description.
     described: Option<(u64, String)>,
+    /// See [`Watch::abandon_at`](crate::run::Watch::abandon_at).
+    pub(crate) abandon_at: SimTime,
     /// The longest duration of one follower fetch.
     fetch_round_nanos: u64,
     stores: store_side::Stores,
@@ -204,6 +207,7 @@ impl Cluster {
             led_by: BTreeMap::new(),
             writes_under_way: 0,
             described: None,
+            abandon_at: SimTime::NEVER,
             fetch_round_nanos: fetch_round_nanos(surroundings),
             stores: store_side::Stores::new(streams),
             transfers: transfers::Transfers::default(),
@@ -264,6 +268,9 @@ impl Cluster {
             if self.engine.steps() >= requested {
                 if done(self) {
                     return true;
+                }
+                if self.now() > self.abandon_at {
+                    self.fail("Abandoned", "the run ends in time", String::new());
                 }
                 requested = self.engine.steps() + POLL_EVERY;
             }

@@ -1,6 +1,6 @@
 //! Carries the brokers' requests to the object store, and the results back.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::{
     broker::Call,
@@ -24,6 +24,8 @@ pub(super) struct Stores {
     /// The remote segments of which any object was requested, except by the upload that verifies its index.
     pub(super) read_attempts: BTreeSet<u64>,
     unverified_indexes: BTreeSet<String>,
+    /// The checksum of what was first sent for each chunk. The index of a repair may have a later producer state, and either serves.
+    checksums: BTreeMap<String, u32>,
     /// A fault has removed objects, or sent a write elsewhere.
     pub(super) has_lost: bool,
     pub(super) moment: Option<super::tiered_recovery::Moment>,
@@ -38,10 +40,21 @@ impl Stores {
             other: ObjectStore::new(streams.stream("other-object-store")),
             read_attempts: BTreeSet::new(),
             unverified_indexes: BTreeSet::new(),
+            checksums: BTreeMap::new(),
             first_write: None,
             has_lost: false,
             moment: None,
         }
+    }
+
+    /// Returns whether a request would replace a chunk with other bytes. Any earlier PUT may still take effect after it.
+    fn changes_object(&mut self, op: &StoreOp) -> bool {
+        let StoreOp::Put { key, parts } = op else {
+            return false;
+        };
+        let checksum = (parts.iter()).fold(0, |crc, part| crc32c::crc32c_append(crc, part));
+        key.ends_with(".chunk")
+            && *self.checksums.entry(key.clone()).or_insert(checksum) != checksum
     }
 
     fn see_request(&mut self, op: &StoreOp) {
@@ -106,6 +119,12 @@ impl Cluster {
                 );
             }
             self.stores.see_request(&request.op);
+            if self.checkers.is_checking(remote_log::NAME)
+                && self.stores.changes_object(&request.op)
+            {
+                let seen = format!("broker {} sends other bytes for {key}", node + 1);
+                self.fail(remote_log::NAME, "a stored chunk never changes", seen);
+            }
             let endpoint = self.disasters.mistakes.endpoint(node, self.now());
             let fate = self.stores.right.draw_fate(self.engine.now(), &request.op);
             if matches!(endpoint, Endpoint::Right) && fate.lands.is_some() {

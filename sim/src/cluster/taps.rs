@@ -14,6 +14,7 @@ use seedlog_core::{
 use super::{Cluster, host::Status};
 use crate::{
     batch::HEADER,
+    checker::markers,
     history::PartitionRef,
     model::METADATA_DIRECTORY,
     network::{End, LinkId},
@@ -194,8 +195,24 @@ impl Cluster {
                 self.count_on(node, "metadata-snapshot")
             }
             FileOp::Truncate { len: 1.., .. } => self.count_on(node, "file-truncated"),
-            FileOp::Rename { .. } => self.count_on(node, "file-renamed"),
+            FileOp::Rename { from, .. } => {
+                self.count_on(node, "file-renamed");
+                if from.name().ends_with(".log.cleaned") {
+                    self.check_cleaned(node, from.relative());
+                }
+            }
             _ => {}
+        }
+    }
+
+    fn check_cleaned(&mut self, node: usize, path: &str) {
+        if self.checkers.is_checking(markers::NAME) && self.has_sound_disk(node) {
+            let (directory, name) = path.split_once('/').expect("a segment has a directory");
+            let result = markers::check_cleaned(self.disk(node), directory, name);
+            let place = format!("broker {} {directory}", node + 1);
+            let moment = self.moment();
+            (self.checkers.verdict(markers::NAME, moment))
+                .check(result.map_err(|it| it.within(place)));
         }
     }
 

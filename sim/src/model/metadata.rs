@@ -125,7 +125,7 @@ impl Metadata {
             Change::Config(resource) if resource.kind == ResourceKind::Topic => Some(
                 CommittedChange::Configs(self.image.topic(&resource.name)?.id()),
             ),
-            Change::Config(_) => Some(CommittedChange::BrokerConfigs),
+            Change::Config(_) | Change::Broker(_) => Some(CommittedChange::BrokerConfigs),
             _ => None,
         }
     }
@@ -270,10 +270,13 @@ impl ReferenceModel {
             return;
         };
         for (node, id) in self.nodes.iter().enumerate() {
-            // No node's static defaults are the operator's intent while another's keep more.
+            // No node's defaults are the operator's intent while another's keep more. Of the dynamic ones, only those of
+            // registered brokers count.
             let by_defaults_of = |peer: usize| {
                 let mut broker = self.health.of(peer).properties.clone();
-                for resource in [ConfigResource::all_brokers(), ConfigResource::broker(*id)] {
+                let registered = Some(self.nodes[peer]).filter(|it| image.broker(*it).is_some());
+                let of_one = ConfigResource::broker(registered.unwrap_or(*id));
+                for resource in [ConfigResource::all_brokers(), of_one] {
                     broker.extend(image.configs(&resource).clone());
                 }
                 Retention::of(image.topic_configs(topic.name().as_str()), &broker)

@@ -47,7 +47,7 @@ pub(crate) use allowed_loss::AllowedLoss;
 pub(crate) use deletion::RetentionConfigs;
 pub use guarantee::Guarantee;
 pub use replicas::{Committed, InSync, ReplicaState};
-pub(crate) use voters::Voters;
+pub(crate) use voters::{Voters, voters_in};
 
 use metadata::Metadata;
 pub(crate) use metadata::{METADATA_DIRECTORY, metadata_records};
@@ -129,6 +129,8 @@ pub struct ReferenceModel {
     latest_metadata: i64,
     metadata: Metadata,
     pub(crate) replica_sets: replica_sets::ReplicaSets,
+    /// When the operator first requested the cutover of the link. The retention of a mirrored offset counts from no earlier.
+    pub(crate) cutover_requested: SimTime,
 }
 
 impl ReferenceModel {
@@ -153,6 +155,7 @@ impl ReferenceModel {
             quorum: voters::VoterHistory::default(),
             fsync_losses: BTreeMap::new(),
             latest_metadata: 0,
+            cutover_requested: SimTime::NEVER,
             metadata: Metadata::default(),
             replica_sets: replica_sets::ReplicaSets::default(),
         }

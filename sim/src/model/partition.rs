@@ -73,6 +73,8 @@ pub(super) struct PartitionModel {
     pub(super) flushed_offset: BTreeMap<usize, Option<i64>>,
     /// When a sole replica was recovered with corruption, and the offset from which that could pass for a torn tail.
     pub(super) past_checkpoint: Vec<(SimTime, i64)>,
+    /// The highest that any replica has had.
+    pub(super) high_watermark: i64,
     /// That offset for the last recovery on each node, if the log was corrupt.
     pub(super) opened_past: BTreeMap<usize, i64>,
     pub(super) offline: BTreeSet<usize>,
@@ -102,6 +104,7 @@ impl PartitionModel {
             unseen: BTreeSet::new(),
             flushed_offset: BTreeMap::new(),
             past_checkpoint: Vec::new(),
+            high_watermark: 0,
             opened_past: BTreeMap::new(),
             offline: BTreeSet::new(),
             io_errors: BTreeSet::new(),
@@ -147,6 +150,7 @@ impl PartitionModel {
         probe: &Probe,
         replica: &PartitionProbe,
     ) {
+        self.high_watermark = self.high_watermark.max(replica.high_watermark);
         let committed = probe.committed_metadata;
         if !self.settings.has_fixed_flush_policy() {
             self.settings.see_progress(at, node, committed);

@@ -30,6 +30,11 @@ impl ReferenceModel {
         self.partitions[partition_ref.0].replicas.end()
     }
 
+    /// Returns the highest high watermark that any replica has had. Unlike the committed end, it covers a sole replica.
+    pub(crate) fn high_watermark(&self, partition_ref: PartitionRef) -> i64 {
+        self.partitions[partition_ref.0].high_watermark
+    }
+
     /// Returns the end offset committed in `epoch` or earlier, which that epoch's leader must have.
     #[must_use]
     pub(crate) fn committed_under(&self, partition_ref: PartitionRef, epoch: Epoch) -> i64 {

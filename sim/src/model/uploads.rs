@@ -90,6 +90,12 @@ impl ReferenceModel {
         self.partition_table.by_id(topic_id, index)
     }
 
+    /// Returns whether a chunk or an index exists and is intact.
+    pub(crate) fn is_intact_object(&self, key: &str) -> bool {
+        (self.partition_of_object(key))
+            .is_some_and(|it| Uploads::of(self, it).objects.contains_key(key))
+    }
+
     /// An object was stored or deleted. Returns its partition if it has one.
     pub(crate) fn see_object(&mut self, key: &str, content: Option<&[u8]>) -> Option<PartitionRef> {
         let partition_ref = self.partition_of_object(key)?;

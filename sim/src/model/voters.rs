@@ -229,7 +229,7 @@ fn directory_id(disk: &Disk) -> Option<Uuid> {
 }
 
 /// Decodes a batch's VotersRecord without the broker's decoder. In a simulation every length fits into one byte.
-fn voters_in(batch: &[u8]) -> Option<Voters> {
+pub(crate) fn voters_in(batch: &[u8]) -> Option<Voters> {
     BatchHeader::read(batch).filter(|header| header.is_control())?;
     let records = Records::open(batch, batch.len()).ok()?;
     let record = records

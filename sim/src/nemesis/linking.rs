@@ -2,6 +2,7 @@
 
 use super::{cluster::aimed, crash, power_loss};
 use crate::{
+    linking::TABLE,
     plan::{Aim, Cutover, Fault, Plan, SourceFault},
     random::{Stream, Streams},
     scenario::Scenario,
@@ -75,7 +76,19 @@ pub fn add_link(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     for fault in group_faults(stream) {
         scenario = scenario.fault_at(stream.within(1..=2_000), Fault::Source(fault));
     }
-    scenario.cluster_link(cutover, cutover_ms)
+    with_changes_in_outages(scenario, mirroring_ms, stream).cluster_link(cutover, cutover_ms)
+}
+
+/// The source cleans or trims its compacted topic while the link cannot reach it, so the change meets the mirror's last batch.
+fn with_changes_in_outages(mut scenario: Scenario, until_ms: u64, stream: &mut Stream) -> Scenario {
+    let change = *stream.pick(&[SourceFault::Compact, SourceFault::Trim(TABLE)]);
+    for _ in 0..stream.below(4) {
+        let (at, for_ms) = (stream.within(1..=until_ms), stream.within(1_000..=4_000));
+        scenario = scenario
+            .fault_at(at, Fault::Source(SourceFault::Unreachable(for_ms)))
+            .fault_at(at + for_ms - 1, Fault::Source(change));
+    }
+    scenario
 }
 
 fn group_faults(stream: &mut Stream) -> Vec<SourceFault> {

@@ -150,6 +150,7 @@ fn with_lost_objects(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
         LostObjects::Chunks,
         LostObjects::Index,
         LostObjects::Everything,
+        LostObjects::Bit,
     ]);
     let loss = Fault::Operator(OperatorFault::LoseObjects(objects));
     // Only an audit of the store finds a loss that no deletion follows.

@@ -3,7 +3,7 @@
 use super::compaction::is_compacted;
 use crate::{
     disk::Corruption,
-    plan::{Fault, Glob, node_id},
+    plan::{Audit, Fault, Glob, node_id},
     random::{Stream, Streams},
     scenario::Scenario,
 };
@@ -11,9 +11,11 @@ use crate::{
 /// The segments of the topics that the compaction audit writes.
 const COMPACTED_SEGMENTS: &str = "audit-*-compacted-0/*.log";
 
+const LOG_STARTS: &str = "log-start-offset-checkpoint";
+
 /// The other files that flipped fields are aimed at. All but the indexes are read only at a start.
 const AFTER_ANY_STOP: &[&str] = &[
-    "log-start-offset-checkpoint",
+    LOG_STARTS,
     "*-offset-checkpoint",
     "t0-*/leader-epoch-checkpoint",
     "*/cleaner-checkpoint",
@@ -35,14 +37,14 @@ const AFTER_CLEAN_STOP: &[&str] = &[
     ".kafka_cleanshutdown",
 ];
 
-/// Harms one file in some cluster scenarios; if the node is running, its scrub is made faster. Call it after the audits are drawn.
+/// Harms one file in some scenarios; if the node is running, its scrub is made faster. Call it after the audits are drawn.
 ///
 /// It draws from a stream of its own, so the other seeds run unchanged.
 #[must_use]
 pub fn with_bad_segments(scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("segments");
     let file = if scenario.brokers == 1 {
-        return scenario;
+        return with_corrupt_log_start(scenario, stream);
     } else if is_compacted(&scenario) && stream.one_in(2) {
         Glob::new(COMPACTED_SEGMENTS)
     } else if stream.one_in(6) {
@@ -84,6 +86,27 @@ pub fn with_bad_segments(scenario: Scenario, seed: u64) -> Scenario {
         clean: stream.one_in(2),
     };
     scenario.fault_at(at, fault)
+}
+
+/// Corrupts the log start checkpoint soon after a DeleteRecords request. A sole broker has no peer that knows the log start.
+fn with_corrupt_log_start(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let deletes = (scenario.plan.audits()).any(|(audit, _)| audit == Audit::DeleteRecords);
+    if !deletes || !scenario.has_latest_formats() {
+        return scenario;
+    }
+    let fault = Fault::CorruptOffline {
+        node: node_id(0),
+        corruption: *stream.pick(&[Corruption::FlipField, Corruption::Zero, Corruption::Remove]),
+        file: Glob::new(LOG_STARTS),
+        down_ms: stream.magnitude(1..=500),
+        clean: true,
+    };
+    let after_us = stream.magnitude(50_000..=2_000_000);
+    let at = stream.within(0..=scenario.safety_ms / 2);
+    scenario.fault_at(
+        at,
+        Fault::After("DeleteRecords".to_owned(), after_us, fault.into()),
+    )
 }
 
 /// Aims one flipped bit at an unprotected field, in half of the scenarios.

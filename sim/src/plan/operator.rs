@@ -67,6 +67,8 @@ pub enum LostObjects {
     Index,
     /// Chunks, indexes, and all objects that belong to no segment.
     Everything,
+    /// One bit of the largest chunk of one remote segment. The object stays.
+    Bit,
 }
 
 impl OperatorFault {

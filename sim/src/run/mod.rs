@@ -44,6 +44,8 @@ pub struct Watch {
     pub journal: bool,
     /// The event to describe in words.
     pub describe: Option<u64>,
+    /// The run ends at this time with the finding `Abandoned`, unless it has ended before.
+    pub abandon_at: SimTime,
 }
 
 impl Default for Watch {
@@ -55,6 +57,7 @@ impl Default for Watch {
             always_shown: false,
             journal: false,
             describe: None,
+            abandon_at: SimTime::NEVER,
         }
     }
 }
@@ -184,6 +187,7 @@ fn build(scenario: &Scenario, streams: Streams, factory: &NodeFactory, watch: &W
     if let Some(step) = watch.describe {
         cluster.describe(step);
     }
+    cluster.abandon_at = watch.abandon_at;
     if watch.journal {
         cluster.keep_journal();
     }

@@ -45,7 +45,7 @@ impl Source {
             }
             SourceFault::Elect(index) => self.elect(now, index % count),
             SourceFault::LoseTail(index) => return self.lose_tail(now, index % count),
-            SourceFault::Trim(index) if index % count != TABLE => {
+            SourceFault::Trim(index) => {
                 let log = &self.logs[index % count];
                 let to = log
                     .start

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use seedlog_core::{
-    batch::{BatchBuilder, Compression, NewRecord, ProducerState},
+    batch::{Batch, BatchBuilder, BatchHeader, Compression, NewRecord, ProducerState, Records},
     ids::Epoch,
 };
 
@@ -270,6 +270,22 @@ impl Stored {
         builder
             .extend_to((batch.offsets.end - 1 - base) as i32)
             .expect("its records lie within it");
-        builder.build().expect("the cleaner drops empty batches")
+        self.with_horizon(builder.build().expect("the cleaner drops empty batches"))
+    }
+
+    /// Kafka's cleaner writes the delete horizon into a batch that has a tombstone or is a marker, which changes its bytes.
+    fn with_horizon(&self, encoded: Bytes) -> Bytes {
+        let has_tombstone = self.batch.records.values().any(|it| it.value.is_none());
+        let Some(horizon) = self
+            .horizon
+            .filter(|_| has_tombstone || self.batch.is_marker())
+        else {
+            return encoded;
+        };
+        let header = BatchHeader::read(&encoded).expect("it was just built");
+        let records = Records::open(&encoded, encoded.len()).expect("it was just built");
+        let horizon_ms = Clock::new(0).read(horizon).wall.as_millis();
+        let batch = Batch::retaining(header, records.iter().flatten(), Some(horizon_ms));
+        batch.expect("it has a record").to_bytes()
     }
 }

@@ -190,7 +190,7 @@ impl Broker<'_> {
             ];
             if resource.resource_name.as_str() == PARTITIONS[TABLE].0 {
                 configs.extend([
-                    ("cleanup.policy", "compact"),
+                    ("cleanup.policy", "compact,delete"),
                     ("min.cleanable.dirty.ratio", "0.01"),
                     ("delete.retention.ms", &retention_ms),
                 ]);

@@ -49,6 +49,7 @@ impl Evidence<'_> {
                 owner,
                 any_of,
             } => self.has_record(topic, owner, any_of),
+            Claim::Verification(id) => self.has_committed_since_request(id),
             Claim::Decision(marker) => self.has_decision(marker),
             Claim::Marker {
                 directory,
@@ -165,6 +166,19 @@ impl Evidence<'_> {
                 .any(|wanted| search(disk, &directory, wanted, 0, &was_committed))
         };
         self.disks.iter().any(has)
+    }
+
+    /// A deposed coordinator has all the records of a transaction that its successor may have ended, but can commit no more.
+    fn has_committed_since_request(&self, transactional_id: &str) -> bool {
+        let led = (self.model.committed_image().topic(TRANSACTIONS)).and_then(|topic| {
+            let index = records::partition_of(transactional_id, topic.partition_count());
+            self.led(&directory_name(&topic_partition(TRANSACTIONS, index)))
+        });
+        // A response may wait for its connection until the sender has resigned.
+        led.is_none_or(|led| {
+            let mut batches = newest_first(self.disk(), &directory_name(&led.partition));
+            batches.any(|(it, _)| it.last < led.high_watermark && it.written > self.arrived)
+        })
     }
 
     /// A marker does not name its transactional id, so only a decision that is found uncommitted contradicts it.

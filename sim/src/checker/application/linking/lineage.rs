@@ -104,6 +104,24 @@ impl Lineage {
         Some((*wrong, expected.get(wrong).copied()))
     }
 
+    /// Returns an offset at which a read shows an old value of a key, because it lacks the last one and the source has deleted that.
+    pub(super) fn revived(&self, read: &Read, cutover: i64) -> Option<i64> {
+        let end = read.offsets.end.min(cutover);
+        let batches = &self.batches[..self.batches.partition_point(|it| it.offsets.end <= end)];
+        let committed = (batches.iter().enumerate())
+            .filter(|(at, batch)| batch.is_committed(batches[*at..].iter()) == Some(true));
+        let mut missing = committed
+            .flat_map(|(_, batch)| batch.records.range(..self.start))
+            .filter(|(offset, _)| !read.records.contains_key(offset));
+        missing.find_map(|(last, record)| {
+            let (shown, _) = read
+                .records
+                .range(..last)
+                .find(|(_, it)| it.key == record.key)?;
+            (!self.is_overwritten(*last, record.key)).then_some(*shown)
+        })
+    }
+
     /// Whether a reader at this isolation level could get a record from this version of the source.
     pub(super) fn shows(&self, offset: i64, record: &Record, is_committed: bool) -> bool {
         let at = self.batches.partition_point(|it| it.offsets.end <= offset);

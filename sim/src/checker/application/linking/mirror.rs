@@ -289,6 +289,12 @@ impl Mirror {
                 // A mirror that was too late for records that the source has deleted has a gap there, and reports it.
                 if offset < lineage.start {
                     self.skips_to = self.skips_to.or(Some(offset + 1));
+                    let revived = lineage
+                        .revived(read, cutover)
+                        .filter(|_| self.cleaning == Cleaning::Obsolete);
+                    differences.extend(
+                        revived.map(|it| format!("a gap hides that offset {it} was replaced")),
+                    );
                     continue;
                 }
                 differences.push(format!(

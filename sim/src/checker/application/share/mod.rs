@@ -120,11 +120,8 @@ impl ShareGroup {
                 let topic = self
                     .dead_letter_partition()
                     .expect("only such a group is watched");
-                self.dead_letters.see_start(
-                    partition_ref,
-                    start,
-                    context.model.committed_end(topic),
-                );
+                let end = context.model.high_watermark(topic);
+                self.dead_letters.see_start(partition_ref, start, end);
             }
             ShareObservation::DeadLetters(letters) => self.dead_letters.see_topic(letters),
             ShareObservation::Waiting(why) => self.waiting = why,

@@ -286,6 +286,11 @@ pub(super) fn added_partitions(
     if !is_success(response) {
         return;
     }
+    for verified in request.transactions.iter().filter(|it| it.verify_only) {
+        let id = verified.transactional_id.as_str().to_owned();
+        claims.found.push(Claim::Verification(id));
+    }
+
     let old = (
         &request.v3_and_below_transactional_id,
         (

@@ -38,6 +38,8 @@ pub(crate) enum Claim {
         owner: String,
         any_of: Vec<Wanted>,
     },
+    /// The sender is still the coordinator of this transactional id: it has committed a record since the request arrived.
+    Verification(String),
     /// The coordinator of this epoch has committed a transaction's outcome.
     Decision(m::write_txn_markers_request::WritableTxnMarker),
     Marker {

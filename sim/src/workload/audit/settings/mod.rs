@@ -91,24 +91,28 @@ fn live_group(auditor: &Auditor, setting: &Setting) -> Option<&'static str> {
     (has_values && auditor.plan.has_topic(topic)).then_some(group)
 }
 
+/// Begins with the mistake that could cost the most: the topic inherits its retention, and only its leader has a short one.
 pub(super) async fn retention_time(auditor: &mut Auditor) -> Step {
-    change_guarantee(auditor, &RETENTION_TIME).await
+    let log = Partition::target(auditor).await?;
+    let mut intent = Intent::new(&RETENTION_TIME, &log.broker, &log.topic);
+    let steps = intent.prepare(auditor).await?;
+    if intent.knows_defaults {
+        let mistake = vec![(Level::Topic, None), (Level::OneBroker, Some("4000"))];
+        intent.apply_slowly(auditor, mistake).await?;
+    }
+    intent.apply_slowly(auditor, steps).await
 }
 
+/// Changes the policy of the clients' topic and its defaults, so that the topic has its own value at times and inherits one at others.
 pub(super) async fn flush_policy(auditor: &mut Auditor) -> Step {
-    change_guarantee(auditor, &FLUSH_POLICY).await
-}
-
-/// Changes a setting of the clients' topic and its defaults, so that the topic has its own value at times and inherits one at others.
-async fn change_guarantee(auditor: &mut Auditor, setting: &'static Setting) -> Step {
     let broker = auditor.any_broker().await?;
     let topic = auditor.plan.target.topic.clone();
-    let mut intent = Intent::new(setting, &broker, &topic);
+    let mut intent = Intent::new(&FLUSH_POLICY, &broker, &topic);
     let steps = intent.prepare(auditor).await?;
     intent.apply_slowly(auditor, steps).await
 }
 
-/// As [`change_guarantee`], for a setting whose default is the same on all brokers, and cannot be deleted.
+/// As [`flush_policy`], for a setting whose default is the same on all brokers, and cannot be deleted.
 pub(super) async fn min_isr(auditor: &mut Auditor) -> Step {
     let (broker, topic) = (
         auditor.any_broker().await?,
