@@ -27,6 +27,12 @@ fn planned_leader_changes_lose_no_acknowledged_record() {
 }
 
 #[test]
+fn unrelated_request_does_not_advance_a_balancer_command() {
+    let report = drill::run(Family::Cluster, 0x132_0075, None);
+    assert!(report.is_ok(), "{report}");
+}
+
+#[test]
 fn small_disk_is_relieved_without_a_command() {
     let profile = PROFILES.iter().find(|it| it.name == "unequal-disks");
     let run = |run| {

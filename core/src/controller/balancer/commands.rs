@@ -59,6 +59,12 @@ impl Balancer {
         image: &MetadataImage,
         context: &DecisionContext<'_>,
     ) -> Option<(Ticket, Outcome)> {
+        // Otherwise every request to the controller would wait for a slice.
+        if self.command_at.is_some_and(|at| now < at) {
+            return None;
+        }
+        self.command_at = None;
+
         let (ticket, command, arrival) = *self.commands.queue.front()?;
         let is_planned = matches!(
             command,

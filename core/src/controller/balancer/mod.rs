@@ -241,7 +241,8 @@ impl Balancer {
             self.step_at = Some(now.plus_millis(STEP_DELAY_MS));
         }
         self.complete_at = (!self.changed.is_empty()).then_some(now);
-        self.command_at = (!self.commands.is_empty()).then(|| now.plus_millis(SLICE_DELAY_MS));
+        let next_slice = (self.command_at).unwrap_or_else(|| now.plus_millis(SLICE_DELAY_MS));
+        self.command_at = (!self.commands.is_empty()).then_some(next_slice);
     }
 
     /// Takes the next step towards the goals, if one is due.
