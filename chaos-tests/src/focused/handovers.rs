@@ -4,7 +4,7 @@ use seedlog_core::capacity::Capacity;
 use seedlog_sim::{
     group::{Group, MemberFault, Protocol},
     history::Acks,
-    nemesis::{add_link, with_handovers, with_unclean_elections},
+    nemesis::{add_link, with_changes_in_outages, with_handovers, with_unclean_elections},
     plan::{Aim, Audit, Fault, StoreFault, Trigger, node_id},
     random::Stream,
     scenario::{FlushPolicy, Producers, Scenario, SchemasTopic},
@@ -225,7 +225,7 @@ pub(super) fn link(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     }
     let scenario = add_link(without_clients(scenario, 1, stream), stream);
     with_handovers(
-        scenario,
+        with_changes_in_outages(scenario, stream),
         &[Aim::Mirror, Aim::Mirror, Aim::Controller],
         stream,
     )

@@ -32,7 +32,7 @@ pub fn add_link(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     } else {
         stream.within(lasting_ms / 4..=lasting_ms * 3 / 4)
     };
-    let mirroring_ms = lasting_ms.min(cutover_ms + 6_000);
+    let mirroring_ms = mirroring_ms(&scenario, cutover_ms);
     for fault in source_faults(stream) {
         scenario = scenario.fault_at(stream.within(1..=mirroring_ms), Fault::Source(fault));
     }
@@ -76,11 +76,18 @@ pub fn add_link(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     for fault in group_faults(stream) {
         scenario = scenario.fault_at(stream.within(1..=2_000), Fault::Source(fault));
     }
-    with_changes_in_outages(scenario, mirroring_ms, stream).cluster_link(cutover, cutover_ms)
+    scenario.cluster_link(cutover, cutover_ms)
 }
 
 /// The source cleans or trims its compacted topic while the link cannot reach it, so the change meets the mirror's last batch.
-fn with_changes_in_outages(mut scenario: Scenario, until_ms: u64, stream: &mut Stream) -> Scenario {
+///
+/// # Panics
+///
+/// Panics unless the scenario has a link.
+#[must_use]
+pub fn with_changes_in_outages(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let (_, cutover_ms) = scenario.applications.link.expect("the scenario has a link");
+    let until_ms = mirroring_ms(&scenario, cutover_ms);
     let change = *stream.pick(&[SourceFault::Compact, SourceFault::Trim(TABLE)]);
     for _ in 0..stream.below(4) {
         let (at, for_ms) = (stream.within(1..=until_ms), stream.within(1_000..=4_000));
@@ -89,6 +96,11 @@ fn with_changes_in_outages(mut scenario: Scenario, until_ms: u64, stream: &mut S
             .fault_at(at + for_ms - 1, Fault::Source(change));
     }
     scenario
+}
+
+/// Returns until when the source's faults can affect the mirrors.
+fn mirroring_ms(scenario: &Scenario, cutover_ms: u64) -> u64 {
+    scenario.safety_ms.min(cutover_ms + 6_000)
 }
 
 fn group_faults(stream: &mut Stream) -> Vec<SourceFault> {

@@ -57,7 +57,7 @@ pub use follow_ups::{dense, with_follow_ups};
 pub use growth::with_growth;
 pub use journal::with_journal;
 pub use lasting::with_lasting_faults;
-pub use linking::{add_link, has_source_faults, with_link};
+pub use linking::{add_link, has_source_faults, with_changes_in_outages, with_link};
 pub use meetings::with_meetings;
 pub use operator_faults::{has_operator_faults, with_operator_faults};
 pub use rare_paths::with_rare_paths;

@@ -32,7 +32,7 @@ pub(crate) struct Applications {
     /// The number of schema registry clients, and the kind of its topic.
     pub(super) registry: Option<(usize, SchemasTopic)>,
     /// How the cluster link ends, and when.
-    pub(super) link: Option<(Cutover, u64)>,
+    pub(crate) link: Option<(Cutover, u64)>,
     /// The topics of applications under test. Their replicas are checked; their values mean nothing to the simulator.
     pub(crate) foreign_topics: Vec<(TopicPlan, FlushPolicy)>,
     offsets_flush_policy: Option<FlushPolicy>,
