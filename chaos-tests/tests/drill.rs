@@ -189,11 +189,11 @@ fn look_in_profile(name: &str, bug: Planted) {
         .iter()
         .find(|it| it.name == name)
         .expect("a profile");
-    let expected = known(Family::Cluster, bug).checkers;
+    let expected = known(profile.family, bug).checkers;
     let finds = |run| {
         let seed = profile.seed(run);
-        drill::run(Family::Cluster, seed, None).assert_ok();
-        let report = drill::run(Family::Cluster, seed, Some(bug));
+        drill::run(profile.family, seed, None).assert_ok();
+        let report = drill::run(profile.family, seed, Some(bug));
         report
             .failed_checker()
             .is_some_and(|it| expected.contains(&it))
@@ -245,12 +245,12 @@ fn b236_promotion_past_a_running_group_is_found() {
 
 #[test]
 fn b237_promotion_past_a_moved_group_is_found() {
-    look_with("link-source", Family::Single, Planted::B237);
+    look_in_profile("promotions", Planted::B237);
 }
 
 #[test]
 fn b238_promotion_after_its_deadline_is_found() {
-    look_with("link-source", Family::Single, Planted::B238);
+    look_in_profile("promotions", Planted::B238);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use seedlog_sim::{
     disk::{Corruption, Survival},
     group::{Group, MemberFault, Protocol},
     history::Acks,
-    plan::{Audit, Fault, Glob, PlannedDiskFault},
+    plan::{Audit, Cutover, Fault, Glob, PlannedDiskFault, SourceFault},
     random::Stream,
     scenario::{FlushPolicy, Producers, Scenario},
     transaction::{Processor, TransactionStep},
@@ -78,6 +78,19 @@ pub(super) fn dead_letters(scenario: Scenario, stream: &mut Stream) -> Scenario 
             .fault_at(at, crash);
     }
     scenario
+}
+
+/// A link is promoted after a group has moved early. No fault hides what the operator forgets or abandons.
+pub(super) fn promotions(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let cutover_ms = stream.within(20_000..=27_000);
+    scenario
+        .topic("t0", 1, FlushPolicy::Durable)
+        .fault_at(
+            stream.below(cutover_ms),
+            Fault::Source(SourceFault::Compact),
+        )
+        .cluster_link(Cutover::Promote, cutover_ms)
+        .lasting_ms(cutover_ms + 20_000)
 }
 
 /// KIP-848 members come and go while others revoke partitions.

@@ -57,6 +57,7 @@ pub const PROFILES: &[Profile] = &[
     single(0x0a, "late-uploads", tiering::late_uploads),
     single(0x0b, "corrupt-log-start", deletion::corrupt_log_start),
     single(0x0c, "mirrored-expiry", deletion::mirrored_expiry),
+    single(0x0d, "promotions", clients::promotions),
     cluster(0x25, "broker-retention", deletion::broker_retention),
     single(0x40, "only-replica", healing::only_replica),
     cluster(0x41, "repair", healing::repair),
