@@ -29,7 +29,7 @@ use crate::{
 
 const SETTLING_ROUNDS: usize = 3;
 
-/// Checking and tracing options. None of them changes the run.
+/// Checking and tracing options. None of them changes an event of the run, but `abandon_at` may end it early.
 #[derive(Clone, Copy, Debug)]
 pub struct Watch {
     /// Whether checkers are enabled.
