@@ -129,6 +129,13 @@ impl Content {
         if let Some(last) = covered {
             self.lengths.drain(..=last);
         }
+        // ext4 and XFS extend a file on disk over every block that they write back, even if that is only a part of a dropped growth.
+        if let Some(growth) = self.lengths.first_mut()
+            && growth.dropped
+            && !growth.is_truncation
+        {
+            growth.before = growth.before.max(written);
+        }
     }
 
     /// A failed sync: the changes will never be written. They stay visible, as with ext4 and XFS, or the cache falls back to
@@ -430,6 +437,18 @@ mod tests {
         content.sync(2);
         content.lose_power(Survival::Nothing, &mut stream());
         assert_eq!(content.bytes(), &[3; 512]);
+    }
+
+    #[test]
+    fn rewriting_a_part_of_a_dropped_growth_keeps_that_part() {
+        let mut content = Content::default();
+        write(&mut content, 1, 0, &[1; 1500]);
+        content.drop_dirty(false);
+        write(&mut content, 2, 0, &[1; 700]);
+        content.sync(2);
+        assert_eq!(content.synced_prefix(), 1024);
+        content.lose_power(Survival::Everything, &mut stream());
+        assert_eq!(content.bytes(), &[1; 1024]);
     }
 
     #[test]
