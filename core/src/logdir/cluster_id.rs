@@ -69,4 +69,18 @@ mod tests {
             assert_eq!(reported(&stored), chosen);
         }
     }
+
+    #[test]
+    fn chosen_id_is_one_short_line() {
+        assert!(is_valid(&"x".repeat(200)));
+        assert!(!is_valid(&"x".repeat(201)) && !is_valid("a\nnode.id=1"));
+    }
+
+    #[test]
+    fn blank_setting_chooses_no_other_cluster() {
+        for (chosen, other) in [(" ", None), ("ours", None), ("theirs", Some("theirs"))] {
+            let properties = [(CHOSEN.into(), chosen.into())].into();
+            assert_eq!(other_chosen(&properties, "ours"), other);
+        }
+    }
 }

@@ -198,4 +198,28 @@ mod tests {
             );
         }
     }
+
+    #[test]
+    fn zero_directory_id_and_empty_cluster_id_are_invalid() {
+        let zero = MetaProperties {
+            directory_id: Uuid::ZERO,
+            ..meta()
+        };
+        let empty = MetaProperties {
+            cluster_id: Some(String::new()),
+            ..meta()
+        };
+        for (meta, expected) in [(zero, "directory.id"), (empty, "cluster.id")] {
+            let result = MetaProperties::parse(&meta.encode());
+            assert!(matches!(result, Err(MetaError::Invalid { key, .. }) if key == expected));
+        }
+    }
+
+    #[test]
+    fn only_the_id_of_a_restored_directory_says_so() {
+        for random in [[0; 16], [0x88; 16], [0xff; 16]] {
+            assert!(is_restored(restored_directory_id(random)));
+            assert!(!is_restored(Uuid::from_random(random)));
+        }
+    }
 }

@@ -185,4 +185,37 @@ mod tests {
         assert_eq!(flusher.on_completion(third.id), Some(vec![(1, ())]));
         assert!(flusher.is_idle());
     }
+
+    #[test]
+    fn dirty_or_busy_log_is_not_idle_and_not_alone_with_another() {
+        let mut storage = StorageQueue::default();
+        let mut flusher = Flusher::new(Owner(4));
+        flusher.mark_dirty(1_u32);
+        for _ in 0..2 {
+            assert!(!flusher.is_idle() && flusher.has_only(1) && !flusher.has_only(2));
+            flusher.submit(&mut storage, |_, _, _| Some(()));
+        }
+    }
+
+    #[test]
+    fn logs_that_need_no_sync_cause_none() {
+        let mut storage = StorageQueue::default();
+        let mut flusher = Flusher::new(Owner(4));
+        flusher.mark_dirty(1_u32);
+        flusher.submit(&mut storage, |_, _, _| None::<()>);
+        assert!(storage.is_empty() && flusher.is_idle());
+    }
+
+    #[test]
+    fn directory_is_named_once_in_any_order_of_the_logs() {
+        let (mut storage, root) = (StorageQueue::default(), FilePath::root(LogDirId(0)));
+        let mut flusher = Flusher::new(Owner(4));
+        flusher.mark_dirty("a-0");
+        flusher.mark_dirty("b-0");
+        flusher.submit(&mut storage, |log, _, set| {
+            set.dirs.extend([root.join(log), root.clone()]);
+            Some(())
+        });
+        assert!(matches!(storage.pop().unwrap().op, FileOp::Sync { dirs, .. } if dirs.len() == 3));
+    }
 }

@@ -104,4 +104,18 @@ mod tests {
         assert!(starts.take_late_if(1, || true));
         assert!(!starts.take_late_if(1, || true));
     }
+
+    #[test]
+    fn removed_log_leaves_no_start_to_its_successor() {
+        let mut starts = LogStarts::default();
+        starts.want(1_u32, 3);
+        starts.want(1, 5);
+        starts.begin();
+        assert_eq!(starts.moved(1), Some(5));
+        starts.want(1, 9);
+        starts.mark_late(1);
+        starts.forget(1);
+        assert!(starts.finish().is_empty() && !starts.is_due());
+        assert!(!starts.take_late_if(1, || true));
+    }
 }

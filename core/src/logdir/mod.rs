@@ -14,6 +14,8 @@ mod log_starts;
 pub(crate) mod names;
 mod repair;
 mod startup;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use checkpoints::{CheckpointKind, Checkpoints};
 pub(crate) use clean_marker::MarkerRemoval;

@@ -65,4 +65,24 @@ mod tests {
             assert!(!is_deleted_partition(name), "{name}");
         }
     }
+
+    #[test]
+    fn name_that_only_resembles_a_generated_one_is_not_ours() {
+        for (log, id) in [
+            ("orders-0", "a".repeat(31)),
+            ("orders-0", "g".repeat(32)),
+            ("orders", "a".repeat(32)),
+        ] {
+            assert!(
+                !is_deleted_partition(&format!("{log}.{id}-delete")),
+                "{log}.{id}"
+            );
+        }
+        assert!(is_corrupt_metadata_log(&corrupt_metadata_log(Uuid(
+            [1; 16]
+        ))));
+        for suffix in [".backup", "1-corrupt"] {
+            assert!(!is_corrupt_metadata_log(&format!("{METADATA_LOG}{suffix}")));
+        }
+    }
 }

@@ -164,4 +164,52 @@ mod tests {
         assert_eq!(span(tail.find(14, 99, 100, true)), None);
         assert_eq!(span(tail.find(13, 99, 999, true)), Some((12, 14, 100, 100)));
     }
+
+    #[test]
+    fn only_reads_from_before_a_gap_or_an_empty_batch_may_meet_it() {
+        let mut tail = tail();
+        assert!(!tail.may_have_gaps(10) && !tail.may_have_empty_batches(10));
+        for (base, position, size) in [(25, 200, 100), (26, 300, 61), (27, 361, 100)] {
+            let batch = Span {
+                base,
+                next: base + 1,
+                segment: 18,
+                position,
+                size,
+            };
+            tail.push(batch, PlantedSet::NONE);
+        }
+        assert!(tail.may_have_gaps(24) && !tail.may_have_gaps(25));
+        assert!(tail.may_have_empty_batches(26) && !tail.may_have_empty_batches(27));
+    }
+
+    #[test]
+    fn deleted_segments_take_only_their_own_batches() {
+        let mut tail = tail();
+        tail.evict_below(18);
+        assert_eq!(span(tail.find(17, 99, 999, true)), None);
+        assert_eq!(span(tail.find(18, 99, 999, true)), Some((18, 22, 0, 200)));
+    }
+
+    #[test]
+    fn oldest_batch_makes_room_for_the_newest() {
+        let count = Capacity::TailIndexBatches.default_size() as u32;
+        let mut tail = Positions::default();
+        for position in 0..=count {
+            let base = Offset::from(position);
+            let batch = Span {
+                base,
+                next: base + 1,
+                segment: 0,
+                position,
+                size: 1,
+            };
+            tail.push(batch, PlantedSet::NONE);
+        }
+        assert_eq!(tail.find(0, Offset::MAX, u32::MAX, true), None);
+        assert_eq!(
+            tail.find(1, Offset::MAX, u32::MAX, true).unwrap().size,
+            count
+        );
+    }
 }

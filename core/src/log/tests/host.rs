@@ -188,6 +188,29 @@ impl Host {
         self.with(|log, cx| log.on_completion(cx, completion));
     }
 
+    /// Performs the pending operations in order, except those that `is_held` selects and later ones on the same files.
+    pub(super) fn run_all_but(&mut self, is_held: impl Fn(&StorageOp) -> bool) {
+        assert!(self.order.is_none(), "the order is not random");
+        let mut held = 0;
+        while let Some((_, op)) = self.waiting.get(held) {
+            let is_behind = op.op.file().is_some_and(|file| {
+                let mut older = self.waiting[..held].iter();
+                older.any(|(_, older)| older.op.file() == Some(file))
+            });
+            if is_held(op) || is_behind {
+                held += 1;
+            } else {
+                self.waiting[..=held].rotate_right(1);
+                self.step();
+            }
+        }
+    }
+
+    /// Iterates over the operations that are submitted and not performed.
+    pub(super) fn unperformed(&self) -> impl Iterator<Item = &StorageOp> {
+        self.waiting.iter().map(|(_, op)| op)
+    }
+
     fn pick(&mut self) -> usize {
         let Some(order) = &mut self.order else {
             return 0;
@@ -217,7 +240,8 @@ impl Host {
         }
         let mut set = FlushSet::default();
         let Some(flush) = self.log.flush_set(&mut self.queue, &mut set) else {
-            return;
+            // The log may have submitted the write that the flush waits for.
+            return self.with(|_, _| {});
         };
         let id = self.queue.submit(Owner(99), set.into_op());
         self.pending_flush = Some((flush, id.seq));

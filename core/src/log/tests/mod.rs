@@ -1,14 +1,19 @@
 //! Tests of the log on a disk that loses unsynced writes, fails, reorders operations and corrupts files.
 
+mod append_outcomes;
 mod basics;
 mod compaction;
 mod corruption;
 mod crash;
 mod cross_checks;
 pub(crate) mod disk;
+mod durability_states;
 mod faults;
+mod flush_rounds;
 pub(crate) mod host;
 mod identity;
+mod journal_commits;
+mod journal_entries;
 mod layout;
 mod max_timestamps;
 mod mirroring;
@@ -17,7 +22,10 @@ mod planning;
 mod producers;
 mod scrub;
 mod size;
+mod sized_batches;
 mod storm;
+mod tail_reads;
+mod tail_writes;
 mod time;
 mod transactions;
 mod trimming;

@@ -346,3 +346,142 @@ fn change_during_a_write_waits_for_the_next() {
     }
     assert_eq!(std::iter::from_fn(|| storage.pop()).count(), 1);
 }
+
+/// Takes the submitted writes, each with its first line and its number of lines.
+fn take_writes(storage: &mut StorageQueue) -> Vec<(OpId, (usize, usize))> {
+    let writes = std::iter::from_fn(|| storage.pop()).map(|op| match op.op {
+        FileOp::Write { at, data, .. } => {
+            (op.id, (at as usize / LINE_BYTES, data.len() / LINE_BYTES))
+        }
+        other => panic!("{other:?}"),
+    });
+    writes.collect()
+}
+
+/// Returns a checkpoint whose file has offset 7 for 100 partitions of `ORDERS`, and is not fsynced.
+fn hundred_offsets() -> (FlushedOffsets, StorageQueue) {
+    let (mut checkpoint, mut storage) = checkpoint();
+    (0..100).for_each(|partition| checkpoint.advance(ORDERS, partition, 7));
+    perform(&mut checkpoint, &mut storage, &mut Vec::new());
+    (checkpoint, storage)
+}
+
+#[test]
+fn invalid_and_duplicate_lines_are_used_again() {
+    let line = Some((TopicIdPartition::new(ORDERS, 0), 9));
+    let mut checkpoint = loaded([None, line, line].map(|it| encode(&it)).as_flattened());
+    checkpoint.advance(PAYMENTS, 0, 1);
+    checkpoint.advance(PAYMENTS, 1, 1);
+    assert_eq!(checkpoint.to_bytes().len(), 3 * LINE_BYTES);
+}
+
+#[test]
+fn line_of_a_deleted_topic_passes_nothing_on() {
+    let mut checkpoint = loaded(&two_offsets());
+    checkpoint.advance(PAYMENTS, 0, 4);
+    checkpoint.lower(ORDERS, 0, 5);
+    checkpoint.retain(|topic_id| topic_id == PAYMENTS);
+    checkpoint.advance(PAYMENTS, 1, 3);
+    let offsets = [(ORDERS, 0), (ORDERS, 9), (PAYMENTS, 0), (PAYMENTS, 1)];
+    assert_eq!(
+        offsets.map(|(topic_id, partition)| checkpoint.get(topic_id, partition)),
+        [0, 0, 4, 3]
+    );
+}
+
+#[test]
+fn deletion_cancels_only_the_writes_of_its_topic() {
+    let (mut checkpoint, mut storage) = hundred_offsets();
+    checkpoint.advance(ORDERS, 0, 8);
+    checkpoint.advance(PAYMENTS, 0, 1);
+    checkpoint.forget(ORDERS);
+    checkpoint.write(&mut storage);
+    assert!(matches!(take_writes(&mut storage)[..], [(_, (100, 1))]));
+}
+
+#[test]
+fn offset_that_the_file_implies_is_not_written() {
+    let (mut checkpoint, mut storage) = (loaded(&two_offsets()), StorageQueue::default());
+    checkpoint.advance(ORDERS, 0, 12);
+    checkpoint.advance(PAYMENTS, 0, 0);
+    checkpoint.write(&mut storage);
+    assert!(storage.is_empty());
+}
+
+#[test]
+fn file_never_grows_beyond_what_a_start_accepts() {
+    let (mut checkpoint, _) = checkpoint();
+    checkpoint.lines = vec![None; LINES_MAX - 1];
+    let stored = [0, 1].map(|partition| {
+        checkpoint.advance(ORDERS, partition, 7);
+        checkpoint.get(ORDERS, partition)
+    });
+    assert_eq!(stored, [7, 0]);
+}
+
+#[test]
+fn further_lowering_withdraws_the_report_of_its_log() {
+    let mut checkpoint = loaded(&two_offsets());
+    checkpoint.lower(ORDERS, 0, 12);
+    checkpoint.lower(PAYMENTS, 0, 0);
+    checkpoint.lower(ORDERS, 0, 5);
+    assert_eq!(
+        checkpoint.take_lowered(),
+        [TopicIdPartition::new(PAYMENTS, 0)]
+    );
+}
+
+#[test]
+fn sync_does_not_cover_a_lowered_offset_that_is_not_written() {
+    let (mut checkpoint, mut storage) = hundred_offsets();
+    checkpoint.lower(ORDERS, 0, 5);
+    checkpoint.on_timeout(&mut storage, checkpoint.deadline().unwrap());
+    done(&mut checkpoint, storage.pop().unwrap().id);
+    assert!(!checkpoint.has_lowered());
+}
+
+#[test]
+fn only_the_failed_one_of_two_writes_is_repeated_and_after_a_pause() {
+    let (mut checkpoint, mut storage) = hundred_offsets();
+    checkpoint.on_timeout(&mut storage, checkpoint.deadline().unwrap());
+    let sync = storage.pop().unwrap().id;
+    done(&mut checkpoint, sync);
+    for partition in [0, 1, 99] {
+        checkpoint.advance(ORDERS, partition, 8);
+    }
+    checkpoint.write(&mut storage);
+    let [(first, (0, 2)), (id, (99, 1))] = take_writes(&mut storage)[..] else {
+        panic!("distant lines take separate writes");
+    };
+    assert!(!checkpoint.awaits(sync));
+    let result = Err(StorageFault::new(FaultKind::NoSpace));
+    checkpoint
+        .on_completion(Instant::ORIGIN, Completion { id, result })
+        .unwrap();
+    done(&mut checkpoint, first);
+
+    checkpoint.on_timeout(&mut storage, checkpoint.deadline().unwrap());
+    assert_eq!(
+        perform(&mut checkpoint, &mut storage, &mut Vec::new()),
+        (0, 1)
+    );
+    checkpoint.on_timeout(&mut storage, checkpoint.deadline().unwrap());
+    checkpoint.write(&mut storage);
+    assert!(matches!(take_writes(&mut storage)[..], [(_, (99, 1))]));
+}
+
+#[test]
+fn later_write_neither_postpones_the_sync_nor_starts_a_second() {
+    let (mut checkpoint, mut storage) = hundred_offsets();
+    let due = checkpoint.deadline().unwrap();
+    for (offset, now, syncs) in [(8, due, 1), (9, due.plus_millis(999), 0)] {
+        checkpoint.advance(ORDERS, 0, offset);
+        checkpoint.write(&mut storage);
+        let (id, result) = (storage.pop().unwrap().id, Ok(OpResult::Done));
+        checkpoint
+            .on_completion(due, Completion { id, result })
+            .unwrap();
+        checkpoint.on_timeout(&mut storage, now);
+        assert_eq!(std::iter::from_fn(|| storage.pop()).count(), syncs);
+    }
+}

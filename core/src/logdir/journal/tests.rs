@@ -6,9 +6,16 @@ use super::{
     *,
 };
 use crate::{
-    log::tests::disk::{Disk, Draw, Keep},
-    logdir::StartError,
-    storage::{Completion, LogDirId},
+    ids::Uuid,
+    log::{
+        partition_metadata,
+        tests::disk::{Disk, Draw, Keep},
+    },
+    logdir::{
+        StartError,
+        tests::{Driver, OWNER, root},
+    },
+    storage::{Completion, LogDirId, OpResult},
 };
 
 const HEADER: Header = Header { salt: 7, first: 5 };
@@ -306,4 +313,212 @@ fn record_that_reads_differently_later_is_not_written_and_the_journal_stays() {
     );
     assert!(disk.content(SEGMENT) == Some(&segment[..4 * BATCH_BYTES]));
     assert!(disk.content(JOURNAL).unwrap().starts_with(&HEADER.encode()));
+}
+
+#[test]
+fn ring_grows_its_file_in_doubling_steps_up_to_a_limit() {
+    let mut ring = Ring::new(64 << 20);
+    let push = |ring: &mut Ring, bytes| {
+        let extent = ring.push(bytes);
+        (extent.len / BLOCK, extent.grows_file)
+    };
+    assert_eq!(
+        [1; 3].map(|bytes| push(&mut ring, bytes)),
+        [(2, true), (1, false), (4, true)]
+    );
+    ring.undo_growth();
+    ring.retire(ring.head());
+    assert_eq!(
+        [1; 3].map(|bytes| push(&mut ring, bytes)),
+        [(1, false), (1, false), (4, true)]
+    );
+    assert_eq!(
+        [4 << 20, 1].map(|bytes| push(&mut ring, bytes)),
+        [(1024, true), (256, true)]
+    );
+}
+
+#[test]
+fn used_space_includes_the_end_that_a_record_has_skipped() {
+    let mut ring = Ring::new(10 * BLOCK);
+    assert_eq!(ring.used(), 0);
+    ring.push(3 * BLOCK);
+    let head = ring.head();
+    ring.push(4 * BLOCK);
+    ring.retire(head);
+    assert_eq!(ring.used(), 4 * BLOCK);
+    ring.push(2 * BLOCK);
+    assert_eq!(ring.used(), 7 * BLOCK);
+}
+
+#[test]
+fn torn_first_header_and_missing_padding_are_no_corruption() {
+    assert_eq!(live(vec![0; RING_START]), (vec![], false));
+    let size = RECORD_HEADER_BYTES + format::entry_bytes("t-0", 5);
+    assert_eq!(
+        live(file(&[5])[..RING_START + size].to_vec()),
+        (vec![5], false)
+    );
+}
+
+#[test]
+fn record_smaller_than_its_header_is_ignored_despite_a_valid_crc() {
+    let mut small = record(HEADER.salt, 5, "t-0", b"batch");
+    seal(&mut small, 8, HEADER.salt, 5, None);
+    assert_eq!(live([file(&[]), small].concat()), (vec![], false));
+}
+
+const METADATA: &str = "t-0/partition.metadata";
+
+/// Returns a disk with these files, and with a journal of one record.
+fn journal_of(record: &[u8], files: &[(&str, &[u8])]) -> Driver {
+    let mut driver = Driver::with(files);
+    driver.disk.put(JOURNAL, &[&file(&[])[..], record].concat());
+    driver
+}
+
+fn run_replay(driver: &mut Driver) -> Result<Replayed, StartError> {
+    let planted = Capacity::RecoveryChunkBytes.shrunk(PlantedSet::NONE, 1);
+    let mut replay = JournalReplay::start(&mut driver.storage, OWNER, root(), planted);
+    driver.run(|storage, completion| replay.on_completion(storage, completion))
+}
+
+#[test]
+fn entry_is_written_only_to_its_own_topic_and_without_a_hole() {
+    let [own, other] = [1, 2].map(|id| partition_metadata::encode(Uuid([id; 16])));
+    for (metadata, position, expected) in [
+        (own.as_str(), 3, "oldnew"),
+        ("torn", 3, "oldnew"),
+        (other.as_str(), 3, "old"),
+        (own.as_str(), 4, "old"),
+    ] {
+        let record = record_at(HEADER.salt, 5, "t-0", position, b"new");
+        let mut driver = journal_of(
+            &record,
+            &[(SEGMENT, b"old"), (METADATA, metadata.as_bytes())],
+        );
+        assert!(!run_replay(&mut driver).unwrap().is_corrupt);
+        assert_eq!(
+            driver.disk.durable_content(SEGMENT).unwrap(),
+            expected.as_bytes()
+        );
+        assert!(
+            driver
+                .disk
+                .durable_content(JOURNAL)
+                .unwrap()
+                .starts_with(&Header::EMPTY.encode())
+        );
+    }
+}
+
+#[test]
+fn replay_creates_no_file_that_is_missing() {
+    let mut driver = Driver::default();
+    assert_eq!(run_replay(&mut driver), Ok(Replayed::default()));
+    assert_eq!((driver.performed.len(), driver.disk.paths().len()), (1, 0));
+
+    let mut driver = journal_of(
+        &record_at(HEADER.salt, 5, "t-0", 0, b"new"),
+        &[("t-0/other", b"")],
+    );
+    assert_eq!(run_replay(&mut driver), Ok(Replayed::default()));
+    assert_eq!(driver.disk.paths(), [JOURNAL, "t-0/other"]);
+    let syncs = driver
+        .performed
+        .iter()
+        .filter(|op| matches!(op, FileOp::Sync { .. }));
+    assert_eq!(syncs.count(), 1, "only the journal has changed");
+}
+
+#[test]
+fn entry_longer_than_its_record_sets_the_journal_aside() {
+    let mut record = record_at(HEADER.salt, 5, "t-0", 0, b"new");
+    let size = RECORD_HEADER_BYTES + format::entry_bytes("t-0", 3);
+    // The last byte of the length of the batches.
+    record[size - 4] += 1;
+    seal(&mut record, size, HEADER.salt, 5, None);
+    let mut driver = journal_of(&record, &[(SEGMENT, b"")]);
+    assert!(run_replay(&mut driver).unwrap().is_corrupt);
+    driver.disk.crash(Keep::None);
+    assert!(driver.disk.paths()[0].ends_with(".corrupt"));
+}
+
+#[test]
+fn replay_survives_only_a_missing_file_or_an_unreadable_topic_id() {
+    let (mut disk, _) = wrapped_journal();
+    disk.put(
+        METADATA,
+        partition_metadata::encode(Uuid([1; 16])).as_bytes(),
+    );
+    let driver = |fault| Driver {
+        disk: disk.clone(),
+        fault,
+        ..Driver::default()
+    };
+    let mut complete = driver(None);
+    run_replay(&mut complete).unwrap();
+    let opened = Vec::from_iter(complete.performed.iter().filter_map(|op| match op {
+        FileOp::Open { file, path, .. } => Some((*file, path.relative())),
+        _ => None,
+    }));
+    let [(_, JOURNAL), (metadata, METADATA), (segment, SEGMENT)] = opened[..] else {
+        panic!("{opened:?}");
+    };
+
+    for (at, op) in complete.performed.iter().enumerate() {
+        assert!(!matches!(op, FileOp::Read { file, .. } if *file == segment));
+        for kind in [FaultKind::NotFound, FaultKind::Io] {
+            let is_missing = kind == FaultKind::NotFound && matches!(op, FileOp::Open { .. });
+            let result = run_replay(&mut driver(Some((at, kind))));
+            assert_eq!(
+                result.is_ok(),
+                is_missing || op.file() == Some(metadata),
+                "{kind:?} in {op:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn journal_larger_than_any_setting_allows_is_rejected() {
+    for (len, is_valid) in [(1 << 30, true), ((1 << 30) + 1, false)] {
+        let mut storage = StorageQueue::default();
+        let mut replay = JournalReplay::start(&mut storage, OWNER, root(), PlantedSet::NONE);
+        let (id, result) = (storage.pop().unwrap().id, Ok(OpResult::Opened { len }));
+        assert_eq!(
+            replay
+                .on_completion(&mut storage, Completion { id, result })
+                .is_ok(),
+            is_valid
+        );
+    }
+}
+
+#[test]
+fn short_read_ends_the_journal() {
+    let mut driver = journal_of(
+        &record_at(HEADER.salt, 5, "t-0", 0, b"new"),
+        &[(SEGMENT, b"")],
+    );
+    let mut replay = JournalReplay::start(&mut driver.storage, OWNER, root(), PlantedSet::NONE);
+    let replayed = driver.run(|storage, mut completion| {
+        if let Ok(OpResult::Opened { len }) = &mut completion.result {
+            *len *= 2;
+        }
+        replay.on_completion(storage, completion)
+    });
+    assert_eq!(replayed.unwrap().bytes, 3);
+}
+
+#[test]
+fn valid_record_in_the_place_of_the_verified_one_is_not_used() {
+    let [found, later] = [5, 6].map(|sequence| Bytes::from(file(&[sequence])));
+    let (mut window, mut search) = (Window::new(found.len(), BLOCK), Search::default());
+    let record = reading(&found, &mut window, |window| search.run(window)).records[0];
+    let mut window = Window::new(later.len(), BLOCK);
+    assert_eq!(
+        reading(&later, &mut window, |window| record.entries(window)),
+        None
+    );
 }
