@@ -243,4 +243,28 @@ mod tests {
             Err(CheckpointError::Line { line: 3 })
         );
     }
+
+    #[test]
+    fn negative_epoch_or_offset_is_rejected() {
+        for text in ["0\n1\n-1 5\n", "0\n1\n1 -5\n"] {
+            let bad = Err(CheckpointError::Line { line: 3 });
+            assert_eq!(parse_epochs(text.as_bytes()), bad, "{text}");
+        }
+    }
+
+    #[test]
+    fn corrupt_checksum_entry_does_not_pass_for_a_partition() {
+        let text = with_checksum("0\n1\norders 0 17\n").replace("#crc", "#brc");
+        let bad = Err(CheckpointError::Line { line: 4 });
+        assert_eq!(parse_offsets(text.as_bytes()), bad);
+    }
+
+    #[test]
+    fn only_a_checkpoint_without_entries_may_lack_its_final_newline() {
+        assert_eq!(parse_epochs(b"0\n0"), Ok(Vec::new()));
+        for text in ["0\n1\n1 5", "0\n2\n1 5\n"] {
+            let bad = Err(CheckpointError::CountMismatch);
+            assert_eq!(parse_epochs(text.as_bytes()), bad, "{text}");
+        }
+    }
 }

@@ -28,3 +28,15 @@ pub(super) fn decode(mut file: &[u8], entry_bytes: usize) -> Option<impl Iterato
     let count = usize::try_from(file.try_get_u32().ok()?).ok()?;
     (count.checked_mul(entry_bytes)? == file.len()).then(|| file.chunks_exact(entry_bytes))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_with_entries_of_another_size_is_rejected() {
+        let file = encode(&[7; 12], 4);
+        assert_eq!(decode(&file, 4).unwrap().count(), 3);
+        assert!(decode(&file, 6).is_none());
+    }
+}

@@ -20,3 +20,23 @@ pub(super) fn may_follow(
         relative(end, next).is_none() || planted.has(Planted::MISSING_SEGMENT_ACCEPTED);
     end == next || (may_have_gaps && end < next && is_gap_valid)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn segments_may_have_only_a_gap_that_no_index_entry_can_span() {
+        let span = i64::from(i32::MAX);
+        for (next, may_have_gaps, is_valid) in [
+            (10, false, true),
+            (9, true, false),
+            (10 + span, true, false),
+            (11 + span, true, true),
+            (11 + span, false, false),
+        ] {
+            let may_follow = may_follow(10, next, may_have_gaps, PlantedSet::NONE);
+            assert_eq!(may_follow, is_valid, "{next} {may_have_gaps}");
+        }
+    }
+}

@@ -192,4 +192,32 @@ mod tests {
         assert!(cache.assign(Epoch(1), 20));
         assert_eq!(entries(&cache), [(0, 0), (1, 20)]);
     }
+
+    #[test]
+    fn latest_epoch_can_only_move_to_an_earlier_offset() {
+        let mut cache = cache(&[(0, 0), (2, 10)]);
+        assert!(!cache.assign(Epoch(2), 10) && cache.assign(Epoch(2), 8));
+        assert_eq!(entries(&cache), [(0, 0), (2, 8)]);
+        cache.assign(Epoch(3), 12);
+        assert!(cache.assign(Epoch(2), 20));
+        assert_eq!(entries(&cache), [(0, 0), (2, 20)]);
+    }
+
+    #[test]
+    fn first_difference_is_the_lowest_own_offset_with_another_epoch() {
+        let own = cache(&[(1, 10), (4, 20)]);
+        for (other, expected) in [
+            (vec![(1, 10), (4, 20)], None),
+            (vec![(0, 0), (1, 5), (4, 20)], None),
+            (vec![(0, 0), (1, 10), (4, 20)], None),
+            (vec![(1, 10), (4, 25)], Some(20)),
+            (vec![(1, 10), (4, 15)], Some(15)),
+            (vec![(1, 10), (4, 20), (5, 30)], Some(30)),
+            (vec![(1, 10)], Some(20)),
+            (vec![(0, 0)], Some(10)),
+        ] {
+            let difference = own.first_difference(cache(&other).entries());
+            assert_eq!(difference, expected, "{other:?}");
+        }
+    }
 }

@@ -49,4 +49,20 @@ mod tests {
             assert_eq!(parse(&text.as_bytes()[..len]), None, "{len}");
         }
     }
+
+    #[test]
+    fn zero_id_and_unknown_version_are_rejected() {
+        assert_eq!(parse(encode(Uuid::ZERO).as_bytes()), None);
+        let text = encode(Uuid::METADATA_TOPIC).replace("version: 0", "version: 1");
+        assert_eq!(parse(text.as_bytes()), None);
+    }
+
+    #[test]
+    fn id_with_up_to_four_corrupt_bytes_is_the_same_topic() {
+        for (corrupt, is_same) in [(4, true), (5, false)] {
+            let mut found = Uuid([7; 16]);
+            found.0[..corrupt].fill(0);
+            assert_eq!(is_same_topic(found, Uuid([7; 16])), is_same);
+        }
+    }
 }

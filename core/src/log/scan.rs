@@ -200,4 +200,63 @@ mod tests {
         bytes[22] |= 1 << 3;
         assert!(BatchMetadata::read(&bytes).unwrap().log_append_time);
     }
+
+    fn stored(base: Offset, last_offset_delta: i32) -> Vec<u8> {
+        let mut bytes = crate::log::sequenced_batch(1, 0, 0, 1).to_vec();
+        bytes[..8].copy_from_slice(&base.to_be_bytes());
+        bytes[12..16].fill(0);
+        bytes[23..27].copy_from_slice(&last_offset_delta.to_be_bytes());
+        bytes
+    }
+
+    #[test]
+    fn header_is_valid_only_with_ascending_offsets_that_have_a_successor() {
+        for (base, delta, is_valid) in [
+            (0, 0, true),
+            (-1, 1, false),
+            (5, -1, false),
+            (i64::MAX - 2, 1, true),
+            (i64::MAX - 1, 1, false),
+        ] {
+            let header = BatchMetadata::read(&stored(base, delta));
+            assert_eq!(header.is_some(), is_valid, "{base} {delta}");
+        }
+        assert!(!is_crc_valid(&[]));
+    }
+
+    #[test]
+    fn batch_may_skip_offsets_only_with_gaps_and_never_repeat_them() {
+        for (base, allows_gaps, is_accepted, gap) in [
+            (4, true, false, None),
+            (5, true, true, None),
+            (6, true, true, Some(5)),
+            (6, false, false, None),
+        ] {
+            let mut order = BatchOrder::at(0, allows_gaps);
+            order.skip_to(5);
+            let batch = BatchMetadata::read(&stored(base, 0)).unwrap();
+            assert_eq!(order.gap_before(&batch), gap, "{base}");
+            assert_eq!(order.accept(&batch), is_accepted, "{base}");
+        }
+    }
+
+    #[test]
+    fn batch_after_a_gap_needs_the_next_header_if_the_file_has_one() {
+        let (order, bytes) = (BatchOrder::at(5, true), stored(6, 0));
+        let need = BatchMetadata::read(&bytes).unwrap().size + HEADER_LEN;
+        assert_eq!(
+            order.parse(&bytes, need.into()),
+            Parsed::Incomplete { need }
+        );
+        for (bytes, file_left) in [
+            (bytes.repeat(2), 1000),
+            (bytes, need - 1),
+            (stored(5, 0), need),
+        ] {
+            assert!(matches!(
+                order.parse(&bytes, file_left.into()),
+                Parsed::Batch(_)
+            ));
+        }
+    }
 }

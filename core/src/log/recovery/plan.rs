@@ -213,4 +213,20 @@ mod tests {
             names.pop();
         }
     }
+
+    #[test]
+    fn segment_is_lost_only_if_both_indexes_remain_and_it_was_not_deleted() {
+        let names = [
+            "00000000000000000000.index",
+            "00000000000000000000.timeindex",
+            "00000000000000000000.log.deleted",
+            "00000000000000000010.index",
+            "00000000000000000020.index",
+            "00000000000000000020.timeindex",
+            "00000000000000000030.log",
+        ];
+        let plan = plan(&listing(&names), 0, false);
+        assert_eq!(bases(&plan), [30]);
+        assert_eq!(plan.orphans, [20]);
+    }
 }

@@ -61,3 +61,47 @@ impl StoredIndex {
                 .or_else(|| self.last.map(|(_, offset)| offset))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ids::Epoch, log::time_index::TimeEntry};
+
+    /// The largest timestamp is at the first of the two offset entries.
+    fn index(timestamp: i64, distance: u32) -> MemoryIndex {
+        let entry = |relative, position| OffsetEntry { relative, position };
+        let offsets = vec![entry(5, 100), entry(9, 100 + distance)];
+        let times = vec![TimeEntry {
+            timestamp,
+            relative: 5,
+        }];
+        MemoryIndex::resume(0, offsets, times, 0)
+    }
+
+    #[test]
+    fn scan_starts_at_the_largest_timestamp_only_if_that_is_near() {
+        for (timestamp, distance, start) in [
+            (0, REWIND_BYTES_MAX, (100, 5)),
+            (7, REWIND_BYTES_MAX + 1, (101 + REWIND_BYTES_MAX, 9)),
+        ] {
+            let (_, entry) = StoredIndex::new(&index(timestamp, distance), 0, None);
+            assert_eq!(entry, Some(start));
+        }
+    }
+
+    #[test]
+    fn larger_timestamp_is_a_contradiction_up_to_the_last_entry() {
+        let (stored, _) = StoredIndex::new(&index(7, 400), 0, None);
+        for (offset, position, agrees) in [(9, 500, false), (10, 600, true)] {
+            let batch = BatchMetadata {
+                base: offset,
+                last: offset,
+                size: 100,
+                epoch: Epoch(1),
+                max_timestamp: 8,
+                log_append_time: false,
+            };
+            assert_eq!(stored.agrees_with(&batch, position), agrees, "{offset}");
+        }
+    }
+}
