@@ -6,8 +6,8 @@ use super::{
     disk::Keep,
     host::{FailPredicate, Host, TOPIC_ID, dir, fresh, partition},
     sized_batches::{
-        IO_ERROR, LARGE, NO_SPACE, add, count_events, enable_compaction, flushed_log,
-        is_batch_write, sized, stored, submit,
+        FIRST_SEGMENT, IO_ERROR, LARGE, NO_SPACE, add, count_events, enable_compaction,
+        flushed_log, is_batch_write, sized, stored, submit,
     },
 };
 use crate::{
@@ -301,4 +301,32 @@ fn directory_of_another_topic_is_reported_and_takes_no_append() {
         }]
     );
     assert_rejects(&mut host, AppendError::Offline);
+}
+
+#[test]
+fn lost_topic_id_of_a_log_with_records_is_reported() {
+    let (mut disk, hint) = flushed_log(LARGE).stop();
+    let path = dir().join("partition.metadata");
+    disk.overwrite(&path, None);
+    let hint = OpenHint {
+        fresh: Some(TOPIC_ID),
+        ..hint
+    };
+    let host = Host::opened(disk, LogConfig::default(), hint);
+    let is_report = |it: &LogEvent| matches!(it, LogEvent::Notice(Event::FileCorrupt { file, .. }) if *file == path);
+    assert_eq!(count_events(&host, is_report), 1);
+}
+
+#[test]
+fn deletion_goes_on_once_the_snapshot_of_its_producers_is_durable() {
+    let mut host = flushed_log(LARGE);
+    host.append(&sequenced_batch(1, 0, 0, 1)).unwrap();
+    host.run();
+    host.with(|log, cx| log.delete_before(cx, 2, StartReason::DeleteRecords));
+    host.run_all_but(
+        |it| matches!(&it.op, FileOp::Rename { to, .. } if to.name().ends_with(".snapshot")),
+    );
+    assert!(host.disk.content(FIRST_SEGMENT).is_some());
+    host.run();
+    assert!(host.disk.content(FIRST_SEGMENT).is_none());
 }

@@ -256,3 +256,65 @@ fn recovery_leaves_nothing_for_the_first_flush() {
     host.run();
     assert_eq!(host.disk.open_files(), 0);
 }
+
+#[test]
+fn close_waits_for_a_batch_that_changes_no_index() {
+    let mut host = Host::opened(Disk::new(), LogConfig::default(), fresh());
+    for earlier in 0..2 {
+        add(&mut host, &[100]);
+        host.with(|log, cx| log.close(cx));
+        host.run();
+        assert_eq!(closings(&host), earlier);
+        host.flush_all();
+    }
+    assert_eq!(closings(&host), 2);
+}
+
+#[test]
+fn no_flush_starts_during_a_truncation() {
+    let mut host = flushed_log(LARGE);
+    add(&mut host, &[100, 100]);
+    host.with(|log, cx| log.truncate_to(cx, 2));
+    let mut set = FlushSet::default();
+    assert_eq!(host.log.flush_set(&mut host.queue, &mut set), None);
+}
+
+#[test]
+fn flush_from_before_a_full_truncation_does_not_vouch_for_new_index_entries() {
+    let mut host = flushed_log(LARGE);
+    let write_entries = |host: &mut Host| {
+        add(host, &[100, 100]);
+        host.with(|log, cx| log.write_indexes(cx));
+        host.run();
+    };
+    write_entries(&mut host);
+    let (flush, _) = start_flush(&mut host);
+    host.with(|log, cx| log.truncate_fully_and_start_at(cx, 0));
+    host.run();
+    write_entries(&mut host);
+    host.with(|log, cx| log.flush_done(cx, flush));
+    // The segment and its time index.
+    assert_eq!(start_flush(&mut host).1.files.len(), 2);
+}
+
+#[test]
+fn stored_timestamps_apply_whether_they_are_read_before_or_after_recovery() {
+    let mut host = flushed_log(100);
+    host.log.integrity.stores_max_timestamps = true;
+    add(&mut host, &[100; 16]);
+    host.flush_all();
+    let (disk, hint) = host.stop();
+    for is_late in [false, true] {
+        let mut host = Host::on(disk.clone(), LogConfig::default(), hint);
+        host.open();
+        host.run_all_but(|it| {
+            is_late && matches!(&it.op, FileOp::Open { path, .. } if path.name() == "write-times")
+        });
+        assert!(host.log.is_open());
+        host.run();
+        assert!(
+            host.log.segments()[0].max_timestamp().is_some(),
+            "{is_late}"
+        );
+    }
+}

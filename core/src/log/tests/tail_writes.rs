@@ -455,3 +455,11 @@ fn only_a_body_of_medium_size_is_copied_out_of_its_request() {
         assert_eq!(body.as_ptr() != request.as_ptr(), is_copied, "{len}");
     }
 }
+
+#[test]
+fn deleted_log_has_nothing_left_to_write() {
+    let mut host = two_segments();
+    host.with(|log, cx| log.delete(cx));
+    write_tail(&mut host);
+    assert_eq!((requests(&host), cached(&host)), (vec![], vec![]));
+}
