@@ -123,3 +123,101 @@ pub(crate) fn fillers(epoch: Epoch, offsets: Range<Offset>) -> Bytes {
     });
     batches.flat_map(|it| it.head().to_vec()).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::{ReadForm, ReadId};
+
+    /// Three batches of one size from offset 10. Each has two records, whose timestamps are ten times their offsets.
+    fn three_batches() -> Bytes {
+        let batch = |base: Offset| {
+            let mut builder = BatchBuilder::new(Compression::None).base_offset(base);
+            for offset in [base, base + 1] {
+                builder
+                    .append(&NewRecord::new(10 * offset, None, None))
+                    .unwrap();
+            }
+            builder.build().unwrap()
+        };
+        [10, 12, 14].map(batch).concat().into()
+    }
+
+    #[test]
+    fn selection_has_whole_batches_within_the_size_and_the_limit() {
+        let bytes = three_batches();
+        let size = bytes.len() / 3;
+        for (offset, max_bytes, min_one_batch, limit, expected) in [
+            (11, 3 * size, false, 16, 0..3),
+            (12, 3 * size, false, 16, 1..3),
+            (10, 2 * size, false, 16, 0..2),
+            (10, 2 * size - 1, true, 16, 0..1),
+            (10, 3 * size, false, 15, 0..2),
+            (13, 1, true, 16, 1..2),
+            (13, 1, false, 16, 0..0),
+            (13, 3 * size, true, 13, 0..0),
+        ] {
+            let request = ReadRequest {
+                offset,
+                max_bytes: max_bytes.try_into().unwrap(),
+                min_one_batch,
+                limit,
+                form: ReadForm::Bytes,
+                id: ReadId(0),
+            };
+            let slice = select(&bytes, &request);
+            if expected.is_empty() {
+                assert_eq!(slice, FetchSlice::empty(offset), "{request:?}");
+                continue;
+            }
+            let offsets = [expected.start, expected.end].map(|at| [10, 12, 14, 16][at]);
+            assert_eq!(
+                [slice.base_offset, slice.next_offset],
+                offsets,
+                "{request:?}"
+            );
+            let [Part::Bytes(part)] = &slice.parts[..] else {
+                panic!("{slice:?}");
+            };
+            assert_eq!(part[..], bytes[expected.start * size..expected.end * size]);
+            let pins_buffer = bytes.as_ptr_range().contains(&part.as_ptr());
+            assert_eq!(pins_buffer, expected.len() > 1, "{request:?}");
+        }
+    }
+
+    #[test]
+    fn search_finds_the_first_record_that_has_reached_both_bounds() {
+        let bytes = three_batches();
+        for (time, start, expected) in [
+            (110, 0, Some(11)),
+            (111, 0, Some(12)),
+            (0, 13, Some(13)),
+            (151, 0, None),
+            (0, 16, None),
+        ] {
+            let found = search(&bytes, time, start).unwrap();
+            assert_eq!(found.map(|it| it.offset), expected, "{time} {start}");
+        }
+    }
+
+    #[test]
+    fn only_intact_batches_without_a_gap_are_verified() {
+        let bytes = three_batches();
+        let size = bytes.len() / 3;
+        assert_eq!(verified_end(&bytes, 10), Some(16));
+        assert_eq!(verified_end(&bytes, 9), None);
+        let mut flipped = bytes.to_vec();
+        flipped[2 * size - 1] ^= 1;
+        let with_gap = [&bytes[..size], &bytes[2 * size..]].concat();
+        for invalid in [flipped, with_gap, bytes[..size + 1].to_vec(), Vec::new()] {
+            assert_eq!(verified_end(&invalid, 10), None);
+        }
+    }
+
+    #[test]
+    fn fillers_span_exactly_their_offsets_however_many() {
+        for end in [6, 1 << 32] {
+            assert_eq!(verified_end(&fillers(Epoch(1), 5..end), 5), Some(end));
+        }
+    }
+}

@@ -131,3 +131,17 @@ impl WriteTimes {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_within_a_segment_exclude_those_of_its_neighbours() {
+        let times = WriteTimes {
+            times: (0..5).map(|offset| ((offset, Epoch(1)), offset)).collect(),
+            ..WriteTimes::default()
+        };
+        assert!(times.within(1..3).map(|(_, time)| time).eq([1, 2]));
+    }
+}

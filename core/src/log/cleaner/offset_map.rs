@@ -74,3 +74,24 @@ impl fmt::Debug for OffsetMap {
         write!(f, "OffsetMap(room for {} keys)", self.remaining)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn map_takes_keys_up_to_its_load_factor_and_updates_them_when_full() {
+        for (load_ppm, keys) in [(500_000, 50), (1_000_000, 95)] {
+            let budget = PassBudget {
+                bytes: 100 * size_of::<Slot>(),
+                load_ppm,
+                io_bytes_per_second: 0,
+                expiry_time: Timestamp::from_millis(0),
+            };
+            let mut map = OffsetMap::new(budget, 1000, &[3; 16]);
+            assert!((0..keys).all(|key| map.insert(&[key], 0)));
+            assert!(!map.insert(&[keys], 1) && map.insert(&[0], 2));
+            assert!(map.supersedes(&[0], 1) && !map.supersedes(&[0], 2));
+        }
+    }
+}

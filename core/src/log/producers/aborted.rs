@@ -174,3 +174,50 @@ fn encode(entries: &[AbortedTxn]) -> Vec<u8> {
     }
     out
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn aborted_at(marker: Offset) -> AbortedTxn {
+        AbortedTxn {
+            producer_id: 7,
+            first_offset: marker - 1,
+            last_offset: marker,
+            last_stable_offset: marker + 1,
+        }
+    }
+
+    /// Returns the base offset and the number of entries of each file.
+    fn files(index: &AbortedIndex) -> Vec<(Offset, u16)> {
+        let digests = index.files().iter().map(IndexFile::digest);
+        digests.map(|it| (it.base, it.entries)).collect()
+    }
+
+    #[test]
+    fn segment_gets_another_file_before_one_is_too_large_to_load() {
+        let mut index = AbortedIndex::default();
+        let max = u16::try_from(FILE_BYTES_MAX as usize / ENTRY_BYTES).unwrap();
+        for marker in 1..=i64::from(max) + 2 {
+            index.push(0, aborted_at(marker));
+        }
+        assert_eq!(files(&index), [(0, max), (i64::from(max) + 1, 2)]);
+    }
+
+    #[test]
+    fn removal_reports_a_change_and_leaves_files_that_load() {
+        let mut index = AbortedIndex::default();
+        for (segment, marker) in [(0, 3), (0, 5), (6, 7), (6, 9)] {
+            index.push(segment, aborted_at(marker));
+        }
+        assert!(!index.retain(3, 10));
+        assert!(index.retain(6, 9));
+        assert_eq!(files(&index), [(6, 1)]);
+        let (digest, mut content) = (index.files[0].digest(), index.files[0].content().to_vec());
+        let mut loaded = AbortedIndex::default();
+        assert!(loaded.load(digest, &content));
+        assert!(loaded.ending_from(0).eq([aborted_at(7)]));
+        content[9] ^= 1;
+        assert!(!loaded.load(digest, &content));
+    }
+}

@@ -40,7 +40,7 @@ pub(super) fn compacted() -> LogConfig {
     }
 }
 
-fn opened(config: LogConfig) -> Host {
+pub(super) fn opened(config: LogConfig) -> Host {
     let mut host = Host::new(config, fresh());
     host.open();
     host.run();
@@ -49,7 +49,7 @@ fn opened(config: LogConfig) -> Host {
 }
 
 /// Each record's timestamp is 1000 plus its offset.
-fn write_with(host: &mut Host, mut builder: BatchBuilder, records: &[(u8, Option<u8>)]) {
+pub(super) fn write_with(host: &mut Host, mut builder: BatchBuilder, records: &[(u8, Option<u8>)]) {
     for (timestamp, (key, value)) in (1000 + host.log.end()..).zip(records) {
         let value = value.as_ref().map(std::slice::from_ref);
         builder
@@ -64,14 +64,14 @@ fn write_with(host: &mut Host, mut builder: BatchBuilder, records: &[(u8, Option
     append(host, &builder.build().unwrap());
 }
 
-fn append(host: &mut Host, batch: &Bytes) {
+pub(super) fn append(host: &mut Host, batch: &Bytes) {
     let epoch = Epoch(1 + host.log.end() as i32 / 25);
     host.with(|log, cx| log.append(cx, AppendBatch::split(batch).unwrap(), epoch))
         .unwrap();
     host.flush_all();
 }
 
-fn write(host: &mut Host, records: &[(u8, Option<u8>)]) {
+pub(super) fn write(host: &mut Host, records: &[(u8, Option<u8>)]) {
     write_with(host, BatchBuilder::new(Compression::None), records);
 }
 
@@ -108,7 +108,7 @@ pub(super) fn rows(host: &mut Host) -> Vec<Row> {
     rows
 }
 
-fn offsets(host: &mut Host) -> Vec<Offset> {
+pub(super) fn offsets(host: &mut Host) -> Vec<Offset> {
     rows(host).iter().map(|row| row.0).collect()
 }
 
@@ -120,21 +120,21 @@ fn latest(rows: &[Row]) -> Vec<Row> {
         .collect()
 }
 
-fn live(rows: &[Row]) -> Vec<Row> {
+pub(super) fn live(rows: &[Row]) -> Vec<Row> {
     latest(rows)
         .into_iter()
         .filter(|row| row.2.is_some())
         .collect()
 }
 
-fn short_max_lag() -> LogConfig {
+pub(super) fn short_max_lag() -> LogConfig {
     LogConfig {
         max_compaction_lag_ms: 2000,
         ..LogConfig::default()
     }
 }
 
-fn start(host: &mut Host, config: &LogConfig, high_watermark: Offset, map_bytes: usize) {
+pub(super) fn start(host: &mut Host, config: &LogConfig, high_watermark: Offset, map_bytes: usize) {
     let budget = PassBudget {
         bytes: map_bytes,
         load_ppm: 900_000,
@@ -145,7 +145,7 @@ fn start(host: &mut Host, config: &LogConfig, high_watermark: Offset, map_bytes:
 }
 
 /// Runs operations and timers until the pass ends; false if the operation budget ends first.
-fn finish(host: &mut Host) -> bool {
+pub(super) fn finish(host: &mut Host) -> bool {
     while host.flush_all() {
         if !host.log.is_compacting() {
             return true;
@@ -157,7 +157,7 @@ fn finish(host: &mut Host) -> bool {
 }
 
 /// The first check rolls the active segment, and the second cleans it.
-fn clean_with(host: &mut Host, config: &LogConfig, high_watermark: Offset) -> bool {
+pub(super) fn clean_with(host: &mut Host, config: &LogConfig, high_watermark: Offset) -> bool {
     (0..2).all(|_| {
         start(host, config, high_watermark, 4096);
         finish(host)
@@ -627,7 +627,7 @@ fn follower_distinguishes_gaps_from_lost_writes_and_truncates_into_them() {
     );
 }
 
-fn send(host: &mut Host, producer_id: i64, key: u8) {
+pub(super) fn send(host: &mut Host, producer_id: i64, key: u8) {
     let producer = ProducerState {
         producer_id,
         producer_epoch: 0,
@@ -637,7 +637,7 @@ fn send(host: &mut Host, producer_id: i64, key: u8) {
     write_with(host, builder.transactional(true), &[(key, Some(1))]);
 }
 
-fn end(host: &mut Host, producer_id: i64, is_commit: bool) {
+pub(super) fn end(host: &mut Host, producer_id: i64, is_commit: bool) {
     let marker = Marker {
         producer_id,
         producer_epoch: 0,

@@ -2,6 +2,9 @@
 
 mod append_outcomes;
 mod basics;
+mod cleaner_checkpoint;
+mod cleaner_passes;
+mod cleaner_records;
 mod compaction;
 mod corruption;
 mod crash;
@@ -25,7 +28,13 @@ mod probe_queries;
 mod producers;
 mod recovery_directory;
 mod recovery_scan;
+mod producer_comparison;
+mod producer_files;
+mod producer_transfer;
+mod producers;
+mod retention_checks;
 mod scrub;
+mod single_steps;
 mod size;
 mod sized_batches;
 mod stored_log;
