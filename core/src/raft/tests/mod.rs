@@ -3,6 +3,10 @@
 mod bootstrap;
 mod corruption;
 mod crash;
+mod flushed_offset;
+mod formats;
 mod host;
 mod quorum;
+mod retention;
+mod scripted;
 mod snapshots;

@@ -18,7 +18,7 @@ use crate::{
     },
     raft::{
         Endpoint, LogPosition, PeerReply, QuorumDescription, ReplicaKey, ReplicaProgress,
-        ReplyBody, SnapshotId, VoterSet, messages,
+        ReplyBody, SnapshotId, Voter, VoterSet, messages,
     },
     storage::Part,
     time::Timestamp,
@@ -399,4 +399,148 @@ fn fetch_that_is_rejected_learns_nothing_of_the_log() {
     assert_eq!(known(&decoded), 42);
     decoded.error = ErrorCode::FencedLeaderEpoch;
     assert_eq!(known(&decoded), -1);
+}
+
+#[test]
+fn zero_is_a_valid_node_id_epoch_and_offset() {
+    let request = messages::VoteRequest {
+        voter: Some(key(0)),
+        candidate: key(0),
+        epoch: Epoch(0),
+        last: LogPosition::default(),
+        ..vote(true)
+    };
+    assert_eq!(read_vote_request(&vote_request(&request)), Ok(request));
+    let snapshot = SnapshotId {
+        end_offset: 0,
+        epoch: Epoch(0),
+    };
+    for news in [
+        messages::FetchOutcome::Diverging(LogPosition::default()),
+        messages::FetchOutcome::Snapshot(snapshot),
+    ] {
+        let response = PeerReply {
+            epoch: Some(Epoch(0)),
+            leader: Some(NodeId(0)),
+            ..reply(ReplyBody::Fetch(messages::FetchLogReply {
+                high_watermark: Some(0),
+                log_start: 0,
+                news,
+            }))
+        };
+        assert_eq!(round_trip_response(&response), response);
+    }
+}
+
+#[test]
+fn partition_error_keeps_the_epoch_and_yields_to_a_top_level_error() {
+    let fenced = PeerReply {
+        error: ErrorCode::FencedLeaderEpoch,
+        leader: None,
+        ..reply(ReplyBody::Fetch(messages::FetchLogReply::default()))
+    };
+    assert_eq!(round_trip_response(&fenced), fenced);
+
+    let mut data = vote_response(&fenced, None);
+    data.error_code = ErrorCode::InvalidRequest.code();
+    data.topics[0].partitions[0].leader_epoch = -1;
+    let read = read_vote_response(&data).unwrap();
+    assert_eq!((read.error, read.epoch), (ErrorCode::InvalidRequest, None));
+}
+
+#[test]
+fn fetch_of_an_empty_log_has_no_last_epoch_and_the_lower_size_limit_applies() {
+    let data = fetch_request(&fetch(0));
+    assert_eq!(data.topics[0].partitions[0].last_fetched_epoch, -1);
+    let mut request = fetched(&fetch(42), FETCH);
+    for (limit, applied) in [(100, 100), (i32::MAX, 8 << 20)] {
+        request.max_bytes = limit;
+        assert_eq!(read_fetch_request(&request).unwrap().max_bytes, applied);
+    }
+    let negative = read_fetch_request(&fetched(&fetch(-1), FETCH));
+    let field = "FetchOffset";
+    assert_eq!(negative, Err(WireFault::Field { field }));
+}
+
+#[test]
+fn snapshot_chunk_is_joined_and_a_top_level_error_has_none() {
+    let parts = [&b"one"[..], &b"two"[..]].map(|it| Part::Bytes(Bytes::from_static(it)));
+    let body = ReplyBody::FetchSnapshot(messages::SnapshotPiece {
+        snapshot: SnapshotId {
+            end_offset: 20,
+            epoch: Epoch(4),
+        },
+        size: 6,
+        position: 0,
+        bytes: parts.to_vec(),
+    });
+    let data = fetch_snapshot_response(&reply(body.clone()), None);
+    let records = data.topics[0].partitions[0].unaligned_records.as_deref();
+    assert_eq!(records, Some(&b"onetwo"[..]));
+    let data = fetch_snapshot_response(&error(body), None);
+    let code = ErrorCode::InconsistentClusterId.code();
+    assert_eq!((data.error_code, data.topics.len()), (code, 0));
+}
+
+#[test]
+fn description_has_times_from_version_1_and_directories_and_nodes_from_version_2() {
+    let description = QuorumDescription {
+        leader: NodeId(1),
+        epoch: Epoch(7),
+        high_watermark: 41,
+        voters: vec![ReplicaProgress {
+            replica: key(1),
+            log_end: 42,
+            last_fetch: Timestamp::from_millis(5),
+            last_caught_up: Timestamp::from_millis(4),
+        }],
+        observers: Vec::new(),
+    };
+    let voters = VoterSet::new([Voter::without_endpoints(NodeId(1), None)]);
+    for version in 0..=2 {
+        let data = describe_quorum_response(Some(&description), &voters, version);
+        let state = &data.topics[0].partitions[0].current_voters[0];
+        assert_eq!(state.last_fetch_timestamp == 5, version >= 1);
+        let has_directory = directory(state.replica_directory_id) == key(1).directory;
+        assert_eq!(has_directory, version >= 2);
+        assert_eq!(data.nodes.len(), usize::from(version >= 2));
+    }
+}
+
+#[test]
+fn metadata_topic_is_known_by_its_name_too() {
+    let mut response = FetchResponseData::default();
+    response.responses.push(Default::default());
+    let named = &mut response.responses[0];
+    named.topic = topic();
+    named.partitions.push(Default::default());
+    // Half of a diverging epoch or a snapshot id is none.
+    let partition = &mut named.partitions[0];
+    (
+        partition.diverging_epoch.epoch,
+        partition.diverging_epoch.end_offset,
+    ) = (5, -1);
+    (
+        partition.snapshot_id.epoch,
+        partition.snapshot_id.end_offset,
+    ) = (5, -1);
+    let body = read_fetch_response(&response).unwrap().body;
+    assert!(matches!(body, ReplyBody::Fetch(it) if it.news == messages::FetchOutcome::default()));
+
+    let mut data = fetch_snapshot_request(&messages::FetchSnapshotRequest {
+        cluster_id: None,
+        replica: key(2),
+        epoch: Epoch(7),
+        snapshot: SnapshotId {
+            end_offset: 20,
+            epoch: Epoch(4),
+        },
+        position: 0,
+        max_bytes: 1,
+    });
+    data.topics[0].name = text("other");
+    assert_eq!(
+        read_fetch_snapshot_request(&data),
+        Err(WireFault::Partition)
+    );
 }
