@@ -132,3 +132,69 @@ fn agreed_by(readings: &[ClockReading], needed: usize) -> MajorityTime {
         high: walls[needed - 1],
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_three() -> Comparison {
+        let mut comparison = Comparison::new(Instant::ORIGIN);
+        comparison.set_members((1..=3).map(NodeId).collect());
+        comparison
+    }
+
+    fn report(comparison: &mut Comparison, millis: u64, id: i32, wall: i64) -> Instant {
+        let now = Instant::ORIGIN.plus_millis(millis);
+        comparison.record(now, NodeId(id), ClockReading { wall, steady: wall });
+        now
+    }
+
+    #[test]
+    fn silent_node_stops_counting_for_the_majority() {
+        for (millis, has_majority) in [(SAMPLE_MS - 1, true), (SAMPLE_MS, false)] {
+            let mut comparison = of_three();
+            report(&mut comparison, 0, 2, 0);
+            let now = report(&mut comparison, millis, 1, 0);
+            let time = comparison.decide(now, None, u64::MAX);
+            assert_eq!(time.is_some(), has_majority, "{millis}");
+        }
+    }
+
+    #[test]
+    fn minority_decides_only_after_the_wait_since_the_last_majority() {
+        let mut comparison = of_three();
+        report(&mut comparison, 50_000, 2, 0);
+        let now = report(&mut comparison, 50_000, 1, 0);
+        assert!(comparison.decide(now, None, 30_000).is_some());
+        for (millis, is_decided) in [(79_999, false), (80_000, true)] {
+            let now = report(&mut comparison, millis, 1, 0);
+            let time = comparison.decide(now, None, 30_000);
+            assert_eq!(time.is_some(), is_decided, "{millis}");
+        }
+    }
+
+    #[test]
+    fn minority_widens_the_earlier_result_and_never_advances_it() {
+        let time = |low, high| MajorityTime {
+            reached: 10,
+            low,
+            high,
+        };
+        for (wall, expected) in [(0, time(0, 20)), (15, time(10, 20)), (30, time(10, 30))] {
+            let mut comparison = of_three();
+            let now = report(&mut comparison, 0, 1, wall);
+            let decided = comparison.decide(now, Some(time(10, 20)), u64::MAX);
+            assert_eq!(decided, Some(expected));
+        }
+    }
+
+    #[test]
+    fn other_processes_take_bounded_memory_and_displace_no_member() {
+        let mut comparison = of_three();
+        for id in (10..2_000).chain([2]) {
+            report(&mut comparison, 0, id, 0);
+        }
+        assert_eq!(comparison.readings().count(), SAMPLES_MAX + 1);
+        assert!(comparison.readings().any(|(id, _)| id == NodeId(2)));
+    }
+}

@@ -1,3 +1,9 @@
+mod clock;
+mod defaults;
+mod ownership;
+mod proof;
+mod ranges;
+
 use super::*;
 use crate::{
     config::OverrideMap,
@@ -206,7 +212,7 @@ fn node_that_starts_first_decides_alone_only_after_the_wait() {
 fn leader_does_not_decide_alone_right_after_its_election_or_a_pause() {
     let fixed = StaticConfig::new(values(&[("seedlog.clock.jump.wait.ms", "0")])).unwrap();
     let mut clock = Agreement::new(NodeId(1), &fixed, PlantedSet::NONE).clock;
-    for instant in [0, 7_200_000].map(|millis| Instant::ORIGIN.plus_millis(millis)) {
+    for instant in [0, 7_200_000].map(instant) {
         let wall = Timestamp::from_millis(NOON + instant.since(Instant::ORIGIN).as_millis() as i64);
         clock.observe(Now { instant, wall });
         clock.set_members(instant, Some((1..=3).map(NodeId).collect()));
@@ -240,23 +246,43 @@ fn replay(image: &mut MetadataImage, record: impl Into<Record>) {
     let _ = image.replay(&record.into()).unwrap();
 }
 
+fn set_level(image: &mut MetadataImage, level: u16) {
+    let name = METADATA_VERSION.into();
+    replay(image, FeatureLevelV1 { name, level });
+}
+
+fn register(image: &mut MetadataImage, broker_id: NodeId) {
+    let registration = RegisterBrokerV1 {
+        broker_id,
+        broker_epoch: 7,
+        incarnation_id: Uuid([1; 16]),
+        endpoints: vec![],
+        rack: None,
+        log_dirs: vec![],
+        features: vec![],
+        fenced: true,
+        in_controlled_shutdown: false,
+    };
+    replay(image, registration);
+}
+
+fn instant(millis: u64) -> Instant {
+    Instant::ORIGIN.plus_millis(millis)
+}
+
+/// Returns the clocks of a node whose wall clock is wrong by `skew`.
+fn clocks(millis: u64, skew: i64) -> Now {
+    Now {
+        instant: instant(millis),
+        wall: Timestamp::from_millis(NOON + millis as i64 + skew),
+    }
+}
+
 pub(super) fn image_with(brokers: &[&[(&str, &str)]]) -> MetadataImage {
     let mut image = MetadataImage::new();
-    let name = METADATA_VERSION.into();
-    replay(&mut image, FeatureLevelV1 { name, level: 6 });
+    set_level(&mut image, 6);
     for (broker_id, pairs) in (1..).map(NodeId).zip(brokers) {
-        let registration = RegisterBrokerV1 {
-            broker_id,
-            broker_epoch: 7,
-            incarnation_id: Uuid([1; 16]),
-            endpoints: vec![],
-            rack: None,
-            log_dirs: vec![],
-            features: vec![],
-            fenced: true,
-            in_controlled_shutdown: false,
-        };
-        replay(&mut image, registration);
+        register(&mut image, broker_id);
         let values = values(pairs).into_iter().collect();
         replay(&mut image, BrokerDefaultsV1 { broker_id, values });
     }
