@@ -400,3 +400,6 @@ impl Replica<'_, '_> {
         self.env.io.now.instant
     }
 }
+
+#[cfg(test)]
+mod shard_id;

@@ -3,6 +3,7 @@
 mod failover;
 mod offsets;
 mod producing;
+mod simultaneous;
 
 use super::{
     cluster::Net,

@@ -1,4 +1,11 @@
-//! The record format, and the transitions that take 32,766 epochs to reach.
+//! The record format, and the transitions of one id, including those that take 32,766 epochs to reach.
+
+mod admin;
+mod host;
+mod import;
+mod limits;
+mod sending;
+mod shard;
 
 use super::{
     last_holders::LastHolders,
@@ -187,4 +194,127 @@ fn old_clients_get_the_error_that_they_know_for_being_fenced() {
         let expected = [ErrorCode::InvalidProducerEpoch, ErrorCode::ProducerFenced];
         assert_eq!(codes, expected.map(ErrorCode::code));
     }
+}
+
+fn idle(epoch: i16) -> Transaction {
+    Transaction {
+        producer_id: 7,
+        epoch,
+        ..Transaction::UNINITIALIZED
+    }
+}
+
+fn recover(txn: &mut Transaction, producer: (i64, i16)) -> Result<(), Blocked> {
+    txn.init(Some(producer), 256, true, &mut Vec::new())
+}
+
+#[test]
+fn idle_id_is_stored_with_null_partitions_and_without_tags() {
+    let value = records::encode_value(&idle(4));
+    assert_eq!(value[16..], [&[0, 0][..], &[0xff; 16], &[0]].concat());
+    assert_eq!(records::decode_value(&value), Ok(idle(4)));
+}
+
+#[test]
+fn kafkas_transaction_version_1_does_not_bump_epochs() {
+    let mut value = records::encode_value(&ongoing(4)).to_vec();
+    *value.last_mut().unwrap() = 1;
+    assert!(!records::decode_value(&value).unwrap().is_v2);
+}
+
+#[test]
+fn retry_of_a_recovery_gets_the_same_epoch_even_the_last() {
+    for epoch in [4, LAST - 1] {
+        let mut txn = idle(epoch);
+        for _ in 0..2 {
+            assert_eq!(recover(&mut txn, (7, epoch)), Ok(()));
+            assert_eq!(txn.producer(), (7, epoch + 1));
+        }
+        assert_eq!(recover(&mut txn, (7, epoch - 1)), FENCED);
+    }
+}
+
+#[test]
+fn earlier_epoch_is_no_retry_after_a_new_instance_or_a_transaction() {
+    let mut replaced = idle(4);
+    replaced.init(None, 256, true, &mut Vec::new()).unwrap();
+    assert_eq!(recover(&mut replaced, (7, 4)), FENCED);
+
+    let mut used = idle(4);
+    recover(&mut used, (7, 4)).unwrap();
+    used.add([], false, 5);
+    assert_eq!(recover(&mut used, (7, -1)), FENCED);
+    used.end_v1((7, 5), true).unwrap();
+    used.complete();
+    assert_eq!(recover(&mut used, (7, 4)), FENCED);
+}
+
+#[test]
+fn v1_end_needs_the_current_epoch_and_repeats_only_its_outcome() {
+    for is_commit in [true, false] {
+        let invalid = Err(ErrorCode::InvalidTxnState);
+        assert_eq!(idle(4).end_v1((7, 4), is_commit), invalid);
+        let mut txn = ongoing(4);
+        assert_eq!(
+            txn.end_v1((7, 3), is_commit),
+            Err(ErrorCode::ProducerFenced)
+        );
+        txn.end_v1((7, 4), is_commit).unwrap();
+        txn.complete();
+        let before = txn.clone();
+        assert_eq!(txn.end_v1((7, 4), is_commit), Ok(()));
+        assert_eq!(txn.end_v1((7, 4), !is_commit), invalid);
+        // That end has not bumped the epoch, so the one before belongs to a fenced producer.
+        assert_eq!(txn.end_v2((7, 3), is_commit, 9, &mut Vec::new()), FENCED);
+        assert_eq!(txn, before);
+    }
+}
+
+#[test]
+fn retry_of_the_end_that_reached_the_last_epoch_keeps_the_producer_id() {
+    let mut txn = completed(ongoing(LAST - 1), true);
+    assert_eq!(txn.end_v2((7, LAST - 1), true, 9, &mut vec![8]), Ok(()));
+    assert_eq!(txn.producer(), (7, LAST));
+}
+
+#[test]
+fn transaction_starts_with_its_first_partition_or_else_its_abort() {
+    let mut txn = ongoing(4);
+    txn.add([], true, 8);
+    assert_eq!(completed(txn, false).started_ms, 5);
+    assert_eq!(completed(idle(4), false).started_ms, 9);
+}
+
+#[test]
+fn epochs_of_a_new_producer_id_rise_from_zero() {
+    let txn = completed(ongoing(LAST), true);
+    assert_eq!(completed(txn, false).producer(), (8, 1));
+}
+
+#[test]
+fn only_a_real_producer_id_counts_as_the_previous_one() {
+    let mut txn = ongoing(LAST);
+    txn.producer_id = 0;
+    assert_eq!(recover(&mut completed(txn, true), (0, LAST)), Ok(()));
+    assert_eq!(recover(&mut idle(0), (-1, LAST)), FENCED);
+}
+
+#[test]
+fn id_that_is_in_use_again_frees_its_place_among_the_last_holders() {
+    let mut holders = LastHolders::default();
+    for id in 0..10 {
+        holders.insert(&id.to_string(), &idle(4), 1_600);
+    }
+    holders.remove("5");
+    holders.insert("10", &idle(4), 1_600);
+    assert!(holders.get("0", (7, 4)).is_some() && holders.get("5", (7, 4)).is_none());
+}
+
+#[test]
+fn producer_id_0_of_an_earlier_release_resumes_its_expired_id() {
+    let mut txn = idle(0);
+    txn.producer_id = 0;
+    let mut holders = LastHolders::default();
+    holders.insert("a", &txn, 1_600);
+    assert_eq!(holders.get("a", (0, 0)), Some(txn));
 }
