@@ -170,4 +170,14 @@ mod tests {
         assert_eq!(parked.pop_undone(5), None);
         assert_eq!(parked.len(), 1);
     }
+
+    #[test]
+    fn retries_are_acknowledged_after_their_original_and_before_later_appends() {
+        let mut parked = ParkedAcks::default();
+        for (request, offset) in (1..).zip([0, 1, 2, 1, 2]) {
+            parked.park(Acks::All, accepted(offset, offset), token(request));
+        }
+        let done = std::iter::from_fn(|| parked.pop_done(3, 3));
+        assert_eq!(Vec::from_iter(done.map(|it| it.1.request)), [1, 2, 4, 3, 5]);
+    }
 }

@@ -58,3 +58,16 @@ impl TopicSlots {
         self.0.iter().flatten().copied()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn setting_a_lower_partition_keeps_the_higher_ones() {
+        let (mut slots, [high, low]) = (TopicSlots::default(), [0, 1].map(SlotId::new));
+        slots.set(2, high);
+        slots.set(0, low);
+        assert_eq!([0, 1, 2].map(|it| slots.get(it)), [low, None, high]);
+    }
+}

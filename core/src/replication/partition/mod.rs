@@ -522,3 +522,6 @@ impl Partition {
         self.config = config;
     }
 }
+
+#[cfg(test)]
+mod tests;

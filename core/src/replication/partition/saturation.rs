@@ -65,3 +65,26 @@ impl Saturation {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_commit_of_large_parts_saturates_the_disk() {
+        const MIB: usize = 1 << 20;
+        for (parts, is_saturated) in [
+            (&[2 * MIB][..], true),
+            (&[2 * MIB - 1], false),
+            (&[MIB, MIB, 0], true),
+            (&[MIB, MIB, 1], false),
+        ] {
+            let mut saturation = Saturation::new(2 * MIB, PlantedSet::NONE);
+            let mut size = CommitSize::default();
+            parts.iter().for_each(|bytes| size.add_log(*bytes));
+            saturation.on_commit(size, Instant::ORIGIN);
+            let limit = saturation.append_bytes_max(Instant::ORIGIN);
+            assert_eq!(limit < 2 * MIB, is_saturated, "{parts:?}");
+        }
+    }
+}

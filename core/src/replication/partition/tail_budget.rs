@@ -172,3 +172,81 @@ impl TailBudget {
             && now < self.burst.1.plus_millis(AGE_MAX_MS / 2)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn at(ms: u64) -> Instant {
+        Instant::ORIGIN.plus_millis(ms)
+    }
+
+    /// Its limit and its cached burst are both 32 MiB.
+    fn budget() -> TailBudget {
+        TailBudget::new(MemoryBudget::DEFAULT, PlantedSet::NONE)
+    }
+
+    fn step(budget: &mut TailBudget, slot: usize, (bytes, writing_bytes): (usize, usize), ms: u64) {
+        let usage = TailUsage {
+            bytes,
+            writing_bytes,
+        };
+        budget.after_step(SlotId::new(slot).unwrap(), usage, at(ms));
+    }
+
+    #[test]
+    fn limit_applies_to_the_latest_sizes_of_all_tails() {
+        let mut budget = budget();
+        for (slot, bytes, is_exceeded) in [
+            (1, 16 * MIB, false),
+            (0, 16 * MIB, false),
+            (1, 16 * MIB + 1, true),
+            (0, 0, false),
+        ] {
+            step(&mut budget, slot, (bytes, 0), 0);
+            assert_eq!(budget.is_exceeded(), is_exceeded, "{slot} {bytes}");
+        }
+    }
+
+    #[test]
+    fn bytes_that_a_write_is_about_to_free_need_no_release() {
+        let mut budget = budget();
+        for (writing_bytes, is_released) in [(6 * MIB, false), (6 * MIB - 1, true)] {
+            step(&mut budget, 0, (30 * MIB, writing_bytes), 0);
+            budget.make_room(&mut StorageQueue::default(), &mut [None], at(0));
+            assert_eq!(budget.deadline().is_none(), is_released);
+        }
+    }
+
+    #[test]
+    fn tail_has_one_deadline_from_its_first_batch() {
+        let mut budget = budget();
+        for (bytes, ms) in [(0, 0), (100, 10), (200, 20)] {
+            step(&mut budget, 0, (bytes, 0), ms);
+        }
+        assert_eq!(budget.deadline(), Some(at(1_010)));
+        budget.on_timeout(&mut StorageQueue::default(), &mut [None], at(1_010));
+        assert_eq!(budget.deadline(), None);
+    }
+
+    #[test]
+    fn appends_are_fast_only_while_a_burst_exceeds_the_cached_rate() {
+        let mut budget = budget();
+        // Each row is an append, its time, and whether appends are fast then.
+        for (bytes, ms, is_fast) in [
+            (32 * MIB, 0, false),
+            (1, 0, true),
+            (199_999, 1, false),
+            (1_000 * MIB, 1, true),
+            (1, 400, true),
+            (1, 600, false),
+        ] {
+            step(&mut budget, 0, (0, 0), ms);
+            step(&mut budget, 0, (bytes, 0), ms);
+            assert_eq!(budget.is_fast(at(ms + 499)), is_fast, "{bytes} at {ms}");
+            assert!(!budget.is_fast(at(ms + 500)));
+        }
+    }
+}
