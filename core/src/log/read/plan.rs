@@ -248,3 +248,78 @@ impl Plan {
         Some((located, last_hidden.unwrap_or(span).next, self.headers))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        ids::Epoch,
+        log::{Listing, ReadForm, ReadId},
+    };
+
+    /// Plans a read of the offsets 20 to 39.
+    fn plan(max_bytes: u32, options: RangeOptions) -> Plan {
+        let request = ReadRequest {
+            offset: 20,
+            max_bytes,
+            min_one_batch: true,
+            limit: 40,
+            form: ReadForm::Range(options),
+            id: ReadId(1),
+        };
+        Plan::new(request, options, 0, false)
+    }
+
+    #[test]
+    fn header_read_spans_the_small_batches_that_the_walk_will_pass() {
+        for (batch_bytes, until, max_bytes, next, batches) in [
+            // The walk to the first batch, after which it jumps.
+            (100, None, 5_000, 10, 5),
+            (100, None, 5_000, 20, 0),
+            (100, None, 5_000, 22, 0),
+            // A listing passes every batch within its limits.
+            (100, Some(99), 5_000, 10, 5),
+            (100, Some(99), 5_000, 20, 10),
+            (100, Some(26), 5_000, 20, 3),
+            (100, Some(26), 5_000, 30, 0),
+            (100, Some(99), 250, 20, 2),
+            (SPARSE_BYTES, Some(99), 500_000, 20, 0),
+        ] {
+            let mut typical = TypicalBatch::default();
+            typical.add(&BatchMetadata {
+                base: 4,
+                last: 5,
+                size: batch_bytes,
+                epoch: Epoch(0),
+                max_timestamp: 0,
+                log_append_time: false,
+            });
+            let options = RangeOptions {
+                listing: until.map(|until| Listing {
+                    until,
+                    verifies_transactional: false,
+                }),
+                ..RangeOptions::default()
+            };
+            let len = plan(max_bytes, options).read_len(typical, Some(next));
+            assert_eq!(len, batches * batch_bytes + HEADER_LEN, "{until:?} {next}");
+        }
+    }
+
+    #[test]
+    fn range_is_sent_from_the_file_if_it_is_settled_and_mostly_unread() {
+        for (settled, read_bytes, expected) in [(40, 100, true), (39, 100, false), (40, 101, false)]
+        {
+            let options = RangeOptions {
+                settled,
+                ..RangeOptions::default()
+            };
+            let mut plan = plan(5_000, options);
+            plan.start_at(0);
+            plan.extend_to(1_600, 40);
+            plan.on_read(0, read_bytes);
+            let (located, ..) = plan.finish().unwrap();
+            assert_eq!(located.is_zero_copy, expected, "{settled} {read_bytes}");
+        }
+    }
+}

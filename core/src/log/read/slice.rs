@@ -102,3 +102,21 @@ impl FetchSlice {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slice_shares_its_buffer_only_if_it_is_at_least_half_of_it() {
+        let buffer = Bytes::from(vec![0; 200]);
+        for (size, is_shared) in [(99, false), (100, true)] {
+            let selection = Selection {
+                size,
+                ..Selection::new(0)
+            };
+            let slice = selection.slice(&buffer);
+            assert_eq!(slice.contiguous().as_ptr() == buffer.as_ptr(), is_shared);
+        }
+    }
+}

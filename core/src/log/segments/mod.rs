@@ -301,3 +301,16 @@ fn jitter(partition: &TopicPartition, base: Offset, jitter_ms: i64) -> i64 {
     hash.write(&base.to_be_bytes());
     (hash.finish() % jitter_ms.cast_unsigned()).cast_signed()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jitter_differs_between_topics_partitions_and_segments() {
+        let jitters = [("a", 0, 0), ("b", 0, 0), ("a", 1, 0), ("a", 0, 1)]
+            .map(|(topic, index, base)| jitter(&TopicPartition::new(topic, index), base, 1 << 20));
+        assert!(!jitters[1..].contains(&jitters[0]), "{jitters:?}");
+        assert!(jitters.iter().all(|it| (0..1 << 20).contains(it)));
+    }
+}
