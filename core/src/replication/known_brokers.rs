@@ -108,4 +108,13 @@ mod tests {
         brokers.remove(NodeId(1));
         assert_eq!(brokers.epoch(NodeId(1)), None);
     }
+
+    #[test]
+    fn first_incarnation_is_stale_only_once_another_has_registered() {
+        for (epoch, is_stale) in [(0, false), (1, true)] {
+            let is_active = true;
+            let brokers = KnownBrokers::from_iter([(NodeId(1), KnownBroker { epoch, is_active })]);
+            assert_eq!(brokers.is_stale(NodeId(1), 0), is_stale);
+        }
+    }
 }

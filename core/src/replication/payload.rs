@@ -237,4 +237,77 @@ mod tests {
         let fault = check(&batch(at, found.0, 1).into(), &expected).fault;
         assert_eq!(fault, Some(PayloadFault::Epoch { at, found }));
     }
+
+    fn filler(offsets: std::ops::Range<Offset>) -> Vec<u8> {
+        let model = batch(0, 3, 1);
+        let filler = Batch::filler(BatchHeader::read(&model).unwrap(), offsets);
+        filler.unwrap().head().to_vec()
+    }
+
+    #[test]
+    fn corrupt_or_overlapping_batch_drops_the_whole_response_even_of_an_empty_log() {
+        let mut corrupt = batch(12, 3, 1);
+        *corrupt.last_mut().unwrap() ^= 1;
+        let expected = Expected {
+            is_empty: true,
+            gaps_below: 20,
+            ..expected(10)
+        };
+        for (case, batches) in [
+            [batch(10, 3, 2), corrupt],
+            [batch(10, 3, 2), batch(11, 3, 2)],
+            [batch(10, 3, 2), filler(11..15)],
+            [batch(8, 3, 2), batch(10, 3, 1)],
+            [batch(20, 3, 1), batch(21, 3, 1)],
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let payload = check(&batches.concat().into(), &expected);
+            assert!(
+                payload.fault.is_some() && payload.batches.is_empty(),
+                "case {case}"
+            );
+        }
+    }
+
+    #[test]
+    fn batch_with_impossible_offsets_is_invalid() {
+        let mut negative = batch(0, 3, 3);
+        negative[..8].copy_from_slice(&(-1_i64).to_be_bytes());
+        // Its last offset delta is -1, under a valid checksum.
+        let mut reversed = batch(0, 3, 1);
+        reversed[23..27].fill(0xff);
+        let crc = crc32c::crc32c(&reversed[21..]);
+        reversed[17..21].copy_from_slice(&crc.to_be_bytes());
+
+        let expected = Expected {
+            is_empty: true,
+            ..expected(0)
+        };
+        for bytes in [negative, reversed] {
+            assert_eq!(
+                check(&bytes.into(), &expected).fault,
+                Some(PayloadFault::Invalid { at: 0 })
+            );
+        }
+    }
+
+    #[test]
+    fn gap_or_filler_marks_the_response_as_compacted_and_keeps_its_offsets() {
+        let expected = Expected {
+            gaps_below: 20,
+            ..expected(10)
+        };
+        for (first, has_gaps) in [
+            (batch(10, 3, 5), false),
+            (batch(12, 3, 3), true),
+            (filler(10..15), true),
+            (filler(12..15), true),
+        ] {
+            let payload = check(&[&first[..], &batch(15, 3, 1)].concat().into(), &expected);
+            assert_eq!((payload.has_gaps, payload.batches.len()), (has_gaps, 2));
+            assert!(first.starts_with(&payload.batches[0].head));
+        }
+    }
 }

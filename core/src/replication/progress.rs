@@ -301,4 +301,29 @@ mod tests {
             assert_eq!(follower.end, Some(offset));
         }
     }
+
+    #[test]
+    fn broker_epoch_zero_is_an_incarnation_like_any_other() {
+        let first = |offset| FollowerFetch {
+            broker_epoch: 0,
+            ..fetch(offset)
+        };
+        let mut follower = FollowerProgress::new(true, at(0));
+        follower.on_fetch(&first(10), 20, true, at(1));
+        follower.on_fetch(&first(5), 20, true, at(2));
+        assert_eq!(follower.end(), Some(10));
+        follower.on_fetch(&fetch(3), 20, true, at(3));
+        follower.on_fetch(&first(15), 20, true, at(4));
+        assert_eq!(follower.end(), Some(3));
+    }
+
+    #[test]
+    fn lag_counts_from_the_last_leader_end_that_the_follower_has_reached() {
+        let mut follower = FollowerProgress::new(true, at(0));
+        for (ms, end, leader_end) in [(100, 0, 10), (200, 5, 20), (300, 10, 30)] {
+            follower.on_fetch(&fetch(end), leader_end, true, at(ms));
+        }
+        follower.on_leader_grew(30, at(400));
+        assert_eq!(follower.lag_deadline(31, 500), Some(at(600)));
+    }
 }

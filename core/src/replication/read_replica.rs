@@ -82,4 +82,9 @@ mod tests {
         assert_eq!(preferred("d", "c"), None, "nobody is near");
         assert_eq!(preferred("", ""), None, "the consumer names no rack");
     }
+
+    #[test]
+    fn consumer_without_a_rack_is_not_sent_to_a_follower_without_one() {
+        assert_eq!(preferred_read_replica("", "a", &[replica(2, "", 10)]), None);
+    }
 }

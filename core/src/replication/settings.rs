@@ -79,3 +79,24 @@ fn compression(config: &LogConfig) -> Option<Compression> {
         },
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_flush_after_every_message_is_durable() {
+        for (flush_messages, policy) in [(1, FlushPolicy::Durable), (2, FlushPolicy::Replicated)] {
+            let config = LogConfig {
+                flush_messages,
+                ..LogConfig::default()
+            };
+            let settings = TopicSettings::new(&config, MemoryBudget::DEFAULT);
+            assert_eq!(settings.flush_policy, policy);
+            assert!(
+                settings.produce_rules.unpacked_bytes_max
+                    < MemoryBudget::DEFAULT.decompressed_batch()
+            );
+        }
+    }
+}

@@ -98,4 +98,14 @@ mod tests {
             assert!(throttle.credit(now.plus_millis(1), limit(i64::MAX)).is_ok());
         }
     }
+
+    #[test]
+    fn credit_lasts_one_second_and_an_overdraft_is_rechecked_every_half_second() {
+        let at = |ms| Instant::ORIGIN.plus_millis(ms);
+        let mut throttle = ByteRateLimiter::NEW;
+        assert_eq!(throttle.credit(at(1_000), limit(100)), Ok(100));
+        assert_eq!(throttle.credit(at(2_001), limit(100)), Ok(0));
+        throttle.charge(at(2_001), limit(100), 1_000);
+        assert_eq!(throttle.credit(at(2_001), limit(100)), Err(at(2_501)));
+    }
 }

@@ -275,4 +275,53 @@ mod tests {
             assert!(fetched(partition).diverging.is_some());
         }
     }
+
+    #[test]
+    fn diverging_epoch_is_absent_only_if_both_of_its_fields_are() {
+        for (epoch, end_offset, diverges) in [(0, -1, true), (-1, 0, true), (-1, -1, false)] {
+            let mut partition = fetch_response::PartitionData::default();
+            let diverging = &mut partition.diverging_epoch;
+            (diverging.epoch, diverging.end_offset) = (epoch, end_offset);
+            let topic =
+                fetch_response::FetchableTopicResponse::default().with_partitions(vec![partition]);
+            let response = fetch_response(FetchResponseData::default().with_responses(vec![topic]));
+            assert_eq!(response.partitions[0].1.diverging.is_some(), diverges);
+        }
+    }
+
+    #[test]
+    fn forgotten_partitions_are_grouped_by_topic() {
+        let follower = Follower {
+            node: NodeId(1),
+            broker_epoch: 1,
+            directory: Uuid::ZERO,
+            partition_bytes_max: 1,
+            response_bytes_max: 1,
+            response_bytes_min: 1,
+        };
+        let forgotten = [(1, 0), (2, 5), (1, 3)];
+        let request = ReplicaFetchRequest {
+            number: 1,
+            session_id: 1,
+            session_epoch: 1,
+            max_wait_ms: 1,
+            wanted: Vec::new(),
+            forgotten: forgotten
+                .map(|(id, index)| TopicIdPartition::new(Uuid([id; 16]), index))
+                .into(),
+        };
+        let topics = fetch_request(&follower, &request).forgotten_topics_data;
+        let topics = topics
+            .into_iter()
+            .map(|it| (Uuid::from(it.topic_id).0[0], it.partitions));
+        assert_eq!(Vec::from_iter(topics), [(1, vec![0, 3]), (2, vec![5])]);
+    }
+
+    #[test]
+    fn alter_partition_fails_as_a_whole_with_a_top_level_error() {
+        let response =
+            |code| alter_response(&AlterPartitionResponseData::default().with_error_code(code));
+        assert_eq!(response(0), Ok(Vec::new()));
+        assert_eq!(response(41), Err(ErrorCode::NotController));
+    }
 }

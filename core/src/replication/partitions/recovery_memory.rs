@@ -237,4 +237,36 @@ mod tests {
         assert_eq!(bench.complete(second), []);
         assert!(bench.memory.holders.is_empty());
     }
+
+    #[test]
+    fn reads_share_the_memory_exactly_and_an_fsync_frees_none() {
+        let mut bench = Bench::new();
+        let sync = bench.step(1, true, FileOp::sync_dir(FilePath::root(LogDirId(0))));
+        let [first, second, third] =
+            [(1, 16), (2, 16), (3, 1)].map(|(log, mib)| bench.read(log, mib));
+        let truncation = bench.step(
+            4,
+            true,
+            FileOp::Truncate {
+                file: FileId(4),
+                len: 0,
+            },
+        );
+        assert_eq!(bench.passed(), [sync, first, second, truncation]);
+        assert_eq!(bench.complete(sync), []);
+        assert_eq!(bench.complete(second), [third]);
+    }
+
+    #[test]
+    fn write_waits_only_for_the_reads_of_its_file() {
+        let mut bench = Bench::new();
+        let [first, second, third] = [1, 2, 2].map(|log| bench.read(log, 32));
+        assert_eq!(bench.passed(), [first]);
+        assert_eq!(bench.complete(first), [second]);
+
+        let (file, data) = (FileId(2), WriteData::from_body(vec![0; 100].into()));
+        let write = bench.step(2, true, FileOp::Write { file, at: 0, data });
+        assert_eq!(bench.passed(), []);
+        assert_eq!(bench.complete(second), [third, write]);
+    }
 }

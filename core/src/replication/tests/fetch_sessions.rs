@@ -8,13 +8,13 @@ use crate::{
     time::Instant,
 };
 
-type Sessions = FetchSessions<u32, i64>;
+pub(super) type Sessions = FetchSessions<u32, i64>;
 
 fn at(ms: u64) -> Instant {
     Instant::ORIGIN.plus_millis(ms)
 }
 
-fn request(id: i32, epoch: i32, wanted: &[(u32, i64)]) -> SessionRequest<u32, i64> {
+pub(super) fn request(id: i32, epoch: i32, wanted: &[(u32, i64)]) -> SessionRequest<u32, i64> {
     SessionRequest {
         reader: ConnectionId(1),
         session_id: id,
@@ -26,7 +26,7 @@ fn request(id: i32, epoch: i32, wanted: &[(u32, i64)]) -> SessionRequest<u32, i6
     }
 }
 
-const fn read(high_watermark: Offset, has_records: bool) -> ReadPartition {
+pub(super) const fn read(high_watermark: Offset, has_records: bool) -> ReadPartition {
     ReadPartition {
         high_watermark,
         log_start: 0,
@@ -37,14 +37,19 @@ const fn read(high_watermark: Offset, has_records: bool) -> ReadPartition {
 }
 
 /// Opens a session over these partitions, all read without records.
-fn open(sessions: &mut Sessions, now: Instant, id: i32, keys: &[u32]) -> SessionResponse {
+pub(super) fn open(
+    sessions: &mut Sessions,
+    now: Instant,
+    id: i32,
+    keys: &[u32],
+) -> SessionResponse {
     let wanted: Vec<_> = keys.iter().map(|key| (*key, 0)).collect();
     let context = sessions.begin(now, request(0, 0, &wanted)).unwrap();
     let read: Vec<_> = keys.iter().map(|key| (*key, read(5, false))).collect();
     sessions.finish(now, context, &read, || id)
 }
 
-fn goes_on(sessions: &mut Sessions, id: i32, epoch: i32) -> FetchContext<u32, i64> {
+pub(super) fn goes_on(sessions: &mut Sessions, id: i32, epoch: i32) -> FetchContext<u32, i64> {
     sessions.begin(at(1), request(id, epoch, &[])).unwrap()
 }
 

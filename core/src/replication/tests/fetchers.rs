@@ -19,18 +19,18 @@ fn at(ms: u64) -> Instant {
 }
 
 /// The slot whose operations this owner submits; slots are made by the table alone.
-fn slot(number: u32) -> SlotId {
+pub(super) fn slot(number: u32) -> SlotId {
     SlotId::of(Owner(64 + number)).unwrap()
 }
 
-fn key(number: u32) -> TopicIdPartition {
+pub(super) fn key(number: u32) -> TopicIdPartition {
     TopicIdPartition {
         topic_id: Uuid([1; 16]),
         partition: i32::try_from(number).unwrap(),
     }
 }
 
-fn position(offset: Offset) -> FetchPosition {
+pub(super) fn position(offset: Offset) -> FetchPosition {
     FetchPosition {
         leader_epoch: Epoch(3),
         offset,
@@ -41,23 +41,23 @@ fn position(offset: Offset) -> FetchPosition {
 }
 
 /// The readiness of each partition, by index.
-type World = Vec<Readiness>;
+pub(super) type World = Vec<Readiness>;
 
-fn fetching(offsets: &[Offset]) -> World {
+pub(super) fn fetching(offsets: &[Offset]) -> World {
     let ready = offsets
         .iter()
         .map(|offset| Readiness::Fetch(position(*offset)));
     ready.collect()
 }
 
-fn poll(fetcher: &mut Fetcher, ms: u64, world: &World) -> Option<FetcherRequest> {
+pub(super) fn poll(fetcher: &mut Fetcher, ms: u64, world: &World) -> Option<FetcherRequest> {
     fetcher.poll(at(ms), |alter_request| {
         let at = (0..).find(|number| slot(*number) == alter_request).unwrap();
         world[usize::try_from(at).unwrap()]
     })
 }
 
-fn fetch(fetcher: &mut Fetcher, ms: u64, world: &World) -> ReplicaFetchRequest {
+pub(super) fn fetch(fetcher: &mut Fetcher, ms: u64, world: &World) -> ReplicaFetchRequest {
     match poll(fetcher, ms, world) {
         Some(FetcherRequest::Fetch(request)) => request,
         other => panic!("a fetch was expected, not {other:?}"),
@@ -72,7 +72,7 @@ fn following(world: &World) -> Fetcher {
     fetcher
 }
 
-fn response(session_id: i32, partitions: &[u32]) -> ReplicaFetchResponse {
+pub(super) fn response(session_id: i32, partitions: &[u32]) -> ReplicaFetchResponse {
     let partitions = partitions.iter();
     ReplicaFetchResponse {
         error: ErrorCode::None,
@@ -83,7 +83,7 @@ fn response(session_id: i32, partitions: &[u32]) -> ReplicaFetchResponse {
     }
 }
 
-fn wanted(request: &ReplicaFetchRequest) -> Vec<i32> {
+pub(super) fn wanted(request: &ReplicaFetchRequest) -> Vec<i32> {
     request
         .wanted
         .iter()
@@ -92,7 +92,7 @@ fn wanted(request: &ReplicaFetchRequest) -> Vec<i32> {
 }
 
 /// Opens session 9 with all partitions.
-fn opened(world: &World) -> Fetcher {
+pub(super) fn opened(world: &World) -> Fetcher {
     let mut fetcher = following(world);
     let request = fetch(&mut fetcher, 0, world);
     assert_eq!((request.session_id, request.session_epoch), (0, 0));
@@ -260,7 +260,7 @@ fn partition_follows_one_leader_at_a_time() {
     assert_eq!(fetchers.leaders().count(), 0);
 }
 
-fn proposal(number: u64) -> IsrProposal {
+pub(super) fn proposal(number: u64) -> IsrProposal {
     IsrProposal {
         id: ProposalId {
             leader_epoch: Epoch(3),
@@ -274,7 +274,7 @@ fn proposal(number: u64) -> IsrProposal {
     }
 }
 
-fn altered(error: ErrorCode) -> PartitionAltered {
+pub(super) fn altered(error: ErrorCode) -> PartitionAltered {
     PartitionAltered {
         partition: key(0),
         error,
@@ -283,7 +283,7 @@ fn altered(error: ErrorCode) -> PartitionAltered {
     }
 }
 
-fn alter_request(proposals: &mut IsrProposals, ms: u64) -> AlterPartitionCall {
+pub(super) fn alter_request(proposals: &mut IsrProposals, ms: u64) -> AlterPartitionCall {
     proposals
         .poll(at(ms), NodeId(1), 77, PlantedSet::NONE)
         .unwrap()

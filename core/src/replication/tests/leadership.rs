@@ -10,13 +10,13 @@ use crate::{
     time::Instant,
 };
 
-const LAG_MAX_MS: u64 = 30_000;
+pub(super) const LAG_MAX_MS: u64 = 30_000;
 
 fn at(ms: u64) -> Instant {
     Instant::ORIGIN.plus_millis(ms)
 }
 
-fn view(min_insync_replicas: usize, ms: u64) -> LeaderView {
+pub(super) fn view(min_insync_replicas: usize, ms: u64) -> LeaderView {
     LeaderView {
         now: at(ms),
         min_insync_replicas,
@@ -25,7 +25,7 @@ fn view(min_insync_replicas: usize, ms: u64) -> LeaderView {
     }
 }
 
-fn assignment(replicas: &[i32], isr: &[i32], partition_epoch: i32) -> LeaderAssignment {
+pub(super) fn assignment(replicas: &[i32], isr: &[i32], partition_epoch: i32) -> LeaderAssignment {
     let ids = |ids: &[i32]| ids.iter().map(|id| NodeId(*id)).collect();
     LeaderAssignment {
         epoch: Epoch(3),
@@ -38,12 +38,12 @@ fn assignment(replicas: &[i32], isr: &[i32], partition_epoch: i32) -> LeaderAssi
     }
 }
 
-fn leadership(replicas: &[i32], isr: &[i32]) -> Leadership {
+pub(super) fn leadership(replicas: &[i32], isr: &[i32]) -> Leadership {
     let assignment = assignment(replicas, isr, 5);
     Leadership::new(&assignment, 10, FlushPolicy::Durable, at(0))
 }
 
-fn fetch(node: i32, fetch_offset: Offset) -> FollowerFetch {
+pub(super) fn fetch(node: i32, fetch_offset: Offset) -> FollowerFetch {
     FollowerFetch {
         node: NodeId(node),
         broker_epoch: i64::from(node) * 10,
