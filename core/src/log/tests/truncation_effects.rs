@@ -8,7 +8,7 @@ use crate::{
     ids::{Epoch, Offset},
     log::{
         FetchSlice, FlushSet, Log, LogContext, LogEvent, ReadError, ReadForm, ReadOutcome,
-        ReadRequest, ScrubStep,
+        ReadRequest, ScrubStep, TailPolicy,
     },
     storage::FaultKind::NoSpace,
 };
@@ -137,6 +137,38 @@ fn flush_from_before_a_truncation_does_not_cover_the_new_records() {
         refill(&mut log);
         log.call(|log, cx| log.flush_done(cx, flush.unwrap()));
         assert_eq!(log.host.log.flushed_end(), 44);
+    }
+}
+
+#[test]
+fn truncation_or_deletion_abandons_batches_that_are_not_written_yet() {
+    let stored = Stored::of(ten_batches(), [batch_at(0)]);
+    let removals: [(Removal, &str); 2] = [
+        (|log, cx| log.truncate_to(cx, 6), "truncated to 6"),
+        (|log, cx| log.delete(cx), ""),
+    ];
+    for (removal, outcome) in removals {
+        let mut log = stored.in_service();
+        log.host.log.tail_mut().set_policy(TailPolicy {
+            journal_bytes_max: 1000,
+            bypasses_cache: false,
+        });
+        // The first batch is written, the next two are only reserved, and the last is not even confirmed.
+        for base in [2, 4, 6, 8] {
+            log.run();
+            log.append(&batch_at(base));
+        }
+        log.forget();
+        log.call(removal);
+        log.call(|log, cx| log.write_tail(cx.storage, cx.now.instant));
+        log.run();
+        assert_eq!(log.outcome(), outcome);
+        let mut events = log.host.events.iter();
+        assert!(!events.any(|it| matches!(it, LogEvent::Readable { .. })));
+        if log.host.log.is_open() {
+            let expected = Vec::from_iter(batches_below(6)).concat();
+            assert_eq!(log.host.read_all().unwrap(), expected);
+        }
     }
 }
 
