@@ -262,7 +262,7 @@ fn truncation_cancels_a_pass() {
 fn close_waits_for_the_end_of_a_pass() {
     interrupt_each_operation(|host, context| {
         call(host, |log, cx| log.close(cx));
-        // Only the cleaner is left to wait for after this flush.
+        // A flush leaves only the cleaner to wait for, but must not overtake an operation on the same file.
         let held = Vec::from_iter(std::iter::from_fn(|| host.queue.pop()));
         if held.iter().all(|it| it.op.file().is_none()) {
             host.flush_all();
@@ -308,7 +308,7 @@ fn tombstone_is_removed_only_once_the_removal_offset_is_durable() {
     let mut host = started(&dirty());
     let first_swap = hold(&mut host, |op| names(op, ".swap"));
     perform(&mut host, first_swap);
-    let checkpoint = hold(&mut host, |op| names(op, "cleaner-checkpoint"));
+    let checkpoint = hold(&mut host, |op| names(op, "cleaner-checkpoint.tmp"));
     assert_eq!(count_named(&trace(&mut host), ".swap"), 0);
     perform(&mut host, checkpoint);
     trace(&mut host);

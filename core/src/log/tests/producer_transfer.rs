@@ -108,6 +108,13 @@ fn end_source_producers(host: &mut Host, epoch: i32) {
 }
 
 #[test]
+fn mirror_keeps_all_producers_of_the_source() {
+    let mut host = mirror();
+    submit(&mut host, &idempotent(3, 0), 8);
+    assert_eq!(windows(&host), [(1, vec![0]), (2, vec![1]), (3, vec![2])]);
+}
+
+#[test]
 fn cutover_aborts_and_forgets_the_sources_producers_but_no_local_one() {
     let mut host = mirror();
     end_source_producers(&mut host, 8);
