@@ -230,3 +230,17 @@ fn partial_truncation_saves_earlier_records_only_if_the_remote_ones_differ() {
         assert_eq!(saved(&follower).map(|it| it.1), Some(from));
     }
 }
+
+#[test]
+fn replica_that_is_elected_during_a_backup_saves_what_the_remote_log_replaces() {
+    for (mut leader, _) in (0..).map_while(saving) {
+        leader.set_tiers(Some(true), 0, &[segment(0..10, 4)]);
+        leader.elect(1, &[1, 2]);
+        leader.finish();
+        assert_eq!(
+            durable_backup(&leader),
+            Some(&records(0, &[1, 1, 3, 3], 0).records[..])
+        );
+        assert_eq!(leader.offsets(), [10, 10, 10]);
+    }
+}

@@ -263,6 +263,30 @@ fn cleaner_requests_an_fsync_only_for_a_sealed_segment() {
 }
 
 #[test]
+fn index_entries_are_written_on_request_and_fsynced_only_under_durable() {
+    for policy in [FlushPolicy::Replicated, FlushPolicy::Durable] {
+        let mut leader = Replica::sole(policy);
+        leader.configure(|it| it.index_interval_bytes = 1);
+        (0..3).for_each(|_| leader.produce(Acks::Leader));
+        // The offset index is written only once the time index is durable.
+        for _ in 0..3 {
+            leader.step(Partition::write_indexes);
+            leader.run();
+        }
+        let index = leader
+            .disk
+            .content(&FIRST_SEGMENT.replace(".log", ".timeindex"));
+        assert!(index.is_some_and(|it| !it.is_empty()), "{policy:?}");
+        assert_eq!(
+            leader.log().needs_flush(),
+            policy == FlushPolicy::Replicated
+        );
+        leader.step_in_turn(Partition::write_indexes);
+        assert!(leader.partitions.is_flushed());
+    }
+}
+
+#[test]
 fn rollback_under_durable_is_fsynced_after_its_truncation() {
     for (policy, is_durable) in [
         (FlushPolicy::Durable, true),

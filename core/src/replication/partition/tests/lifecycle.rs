@@ -248,6 +248,22 @@ fn reason_of_a_deletion_carries_over_only_between_local_steps() {
     }
 }
 
+#[test]
+fn retention_check_that_outlives_the_leadership_deletes_nothing() {
+    for (next_leader, start) in [(1, Some(5)), (0, None)] {
+        // After a restart, the check must first read the timestamps.
+        let mut leader = segmented_leader()
+            .restarted(OpenHint::default(), 5)
+            .opened();
+        leader.configure(|it| it.retention_ms = Some(1));
+        apply_retention(&mut leader);
+        assert_eq!(leader.due_start(), None);
+        leader.elect(next_leader, &[1]);
+        leader.run();
+        assert_eq!(leader.due_start(), start);
+    }
+}
+
 fn corrupt_follower() -> Replica {
     let mut follower = Replica::follower(4);
     follower.disk.tamper(FIRST_SEGMENT, |bytes| bytes[70] ^= 1);

@@ -467,27 +467,17 @@ impl Replica {
         self.set(|it, log, _| it.update_tiers(config, manifest, Vec::new(), log.planted));
     }
 
-    pub(super) fn append_in_turn(
-        &mut self,
-        batch: Batch,
-        acks: Acks,
-    ) -> Result<(), AppendRejection> {
+    pub(super) fn append(&mut self, batch: Batch, acks: Acks) -> Result<(), AppendRejection> {
         let token = AckToken {
             request: 0,
             topic: 0,
             partition: 0,
         };
-        self.step_in_turn(|it, log, effects| {
+        self.step(|it, log, effects| {
             let sequenced = it.log.producers().check(batch.header(), log.planted);
             let batch = SequencedBatch::new(batch, sequenced.unwrap());
             it.append_sequenced(log, batch, acks, token, effects)
         })
-    }
-
-    pub(super) fn append(&mut self, batch: Batch, acks: Acks) -> Result<(), AppendRejection> {
-        let result = self.append_in_turn(batch, acks);
-        self.end_turn();
-        result
     }
 
     /// Appends one record, and performs all operations.

@@ -274,3 +274,35 @@ fn follower_imports_producers_only_while_its_log_accepts_appends() {
         );
     }
 }
+
+#[test]
+fn follower_that_has_imported_the_producers_leads_without_awaiting_them() {
+    let (mut follower, producers) = (Replica::follower(4), exported_producers());
+    follower.set_tiers(Some(true), 0, &[segment(0..2, 1), segment(2..9, 3)]);
+    follower.fall_behind(9);
+    follower.finish();
+    let query = follower.query();
+    follower
+        .step(|it, log, effects| it.on_leader_producers(log, query, (9, &producers[..]), effects));
+    follower.run();
+    follower.elect(1, &[1]);
+    assert!(follower.partition().leadership().is_some());
+}
+
+#[test]
+fn restarted_mirror_accepts_batches_once_its_old_segments_are_removed() {
+    let mut leader = Replica::follower(4);
+    let history = MirrorHistory {
+        start: 9,
+        cutover_epoch: Epoch(i32::MAX),
+        ..mirror_history()
+    };
+    leader.step(|it, log, _| it.set_mirror_history(log, history));
+    leader.elect(1, &[1, 2]);
+    leader.step(Partition::truncate);
+    leader.step(Partition::start_is_durable);
+    assert!(leader.partition().leadership().is_some());
+    assert!(!leader.partition().is_mirror_appendable());
+    leader.run();
+    assert!(leader.partition().is_mirror_appendable());
+}
