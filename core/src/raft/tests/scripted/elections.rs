@@ -513,3 +513,11 @@ fn voter_that_the_removal_of_its_leader_leaves_alone_takes_over() {
     replica.begin_epoch(2, 2);
     assert_eq!(replica.wait_for_role("Leader"), 2_000);
 }
+
+#[test]
+fn suspected_leader_takes_no_turn_among_the_survivors() {
+    let mut replica = Replica::empty().join().catch_up(&[0, 1, 2]);
+    replica.begin_epoch(0, 2);
+    replica.act_on(replica.suspect(0));
+    assert_eq!(replica.role(), "Prospective");
+}

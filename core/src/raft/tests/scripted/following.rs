@@ -446,3 +446,11 @@ fn next_fetched_batch_retries_an_epoch_checkpoint() {
     replica.serve_record(4);
     assert_eq!(replica.flushed_offsets()[0], Some(6));
 }
+
+#[test]
+fn failure_of_a_running_replica_is_no_corrupt_start() {
+    let mut replica = Replica::follower();
+    let (log_end, snapshot) = (4, 20);
+    replica.call(|raft, _| raft.fail(&RaftError::LogShort { log_end, snapshot }));
+    assert!(!replica.raft.is_corrupt());
+}

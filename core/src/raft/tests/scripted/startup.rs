@@ -501,3 +501,10 @@ fn snapshot_replaces_a_log_that_is_empty_or_leaves_its_epoch_earlier() {
         assert_eq!((replica.raft.probe().log_start, replica.log_end()), (5, 5));
     }
 }
+
+#[test]
+fn observer_of_a_sole_voter_starts_no_bootstrap() {
+    let mut replica = Replica::new(config(&[2]));
+    replica.raft.config.is_new_identity = true;
+    assert!(!replica.start().events.contains(&RaftEvent::Bootstrapping));
+}

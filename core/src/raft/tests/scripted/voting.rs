@@ -324,3 +324,23 @@ fn election_state_is_replaced_atomically_except_in_a_bootstrap() {
     assert_eq!(renames(&replica), 3, "epoch 3 is never written");
     assert_eq!(replica.raft.probe().voted_epoch, Epoch(4));
 }
+
+#[test]
+#[should_panic = "its vote or leader changed"]
+fn second_vote_in_an_epoch_is_never_stored() {
+    Replica::follower().call(|raft, cx| {
+        let mut state = raft.next_state(Epoch(1));
+        state.voted = Some(key(3));
+        raft.decide(cx, state);
+    });
+}
+
+#[test]
+#[should_panic = "its vote or leader changed"]
+fn second_leader_of_an_epoch_is_never_stored() {
+    Replica::follower().call(|raft, cx| {
+        let mut state = raft.next_state(Epoch(1));
+        state.leader = Some(NodeId(3));
+        raft.decide(cx, state);
+    });
+}
