@@ -434,6 +434,14 @@ fn recovery_makes_the_removal_of_stale_snapshots_durable_after_a_process_crash()
 }
 
 #[test]
+fn snapshot_above_the_log_end_is_durably_removed_also_after_a_clean_shutdown() {
+    let (mut disk, hint) = written(700, &[idempotent(1, 0)]).stop();
+    disk.put(&path_of(9, ".snapshot"), b"stale");
+    let host = Host::opened(disk, config(700), hint);
+    assert_eq!(durable_snapshots(&host), [1]);
+}
+
+#[test]
 fn snapshot_that_a_truncation_overtakes_is_removed_unread() {
     let mut host = three_aborts();
     submit(&mut host, &idempotent(5, 0), 1);
