@@ -218,3 +218,23 @@ fn unwritten_record_is_not_found_before_a_written_one_of_its_segment() {
     assert!(host.run() && host.log.written_end() == 22);
     assert_eq!(find(&mut host, 200), Some(20));
 }
+
+#[test]
+fn time_index_that_lost_its_last_entry_before_a_restart_hides_no_record() {
+    let mut host = restart_after(written(11), |host| {
+        host.disk
+            .tamper(&path(0, "timeindex"), |it| it.truncate(48));
+    });
+    assert_eq!(find(&mut host, time_of(19)), Some(19));
+}
+
+#[test]
+fn index_that_this_process_wrote_is_confirmed_once_it_has_left_memory() {
+    let mut host = written(11);
+    assert!(host.flush_all());
+    // The second entry now claims that no record up to offset 9 is later than offset 6.
+    let early = time_of(6).to_be_bytes();
+    let change = |it: &mut Vec<u8>| it[12..20].copy_from_slice(&early);
+    host.disk.tamper(&path(0, "timeindex"), change);
+    assert_eq!(find(&mut host, time_of(7)), Some(7));
+}

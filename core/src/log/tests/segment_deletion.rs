@@ -204,3 +204,20 @@ fn deletion_of_a_log_that_was_never_created_touches_no_file() {
     assert!(at_deadline(&mut host, None).is_empty());
     assert_eq!(host.events, [LogEvent::Unlinked, LogEvent::Deleted]);
 }
+
+/// The rewrite of the leader epoch checkpoint may fsync the directory before these files are gone.
+#[test]
+fn expedited_removal_leaves_the_directory_to_be_fsynced() {
+    let mut host = flushed();
+    stages(&mut host, None, |log, cx| delete_below(log, cx, 40));
+    host.with(|log, cx| log.truncate_fully_and_start_at(cx, 100));
+    assert!(host.flush_all() && host.log.durability().is_dir_synced());
+    stages(&mut host, None, |log, cx| {
+        let mut w = log.writer(cx);
+        w.segments.discard_all(&mut w.env, w.durability, 0);
+        w.segments
+            .expedite_deletions(&mut w.env, w.durability, w.producers);
+    });
+    assert_eq!(renamed_files(&host), 0);
+    assert!(!host.log.durability().is_dir_synced());
+}
