@@ -174,6 +174,7 @@ fn truncation_ends_at_a_batch_boundary_and_commits_nothing() {
         replica.serve(FetchOutcome::Diverging(position(1, leader_end)), 9);
         assert_eq!(replica.last_fetch(2).fetch, position(1, end));
         assert_eq!(replica.performed.is_empty(), end == 7);
+        assert_eq!(replica.flushed_offsets()[0], Some(end));
         assert_eq!(replica.raft.high_watermark(), 4);
         replica.serve_record(end + 1);
         assert_eq!(replica.raft.high_watermark(), end + 1);
