@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -35,32 +36,33 @@ def build(out: Path, core: SwitchedCore, *, with_simulator: bool) -> list[Mutant
     invalid = set(record.read_text().splitlines()) if record.exists() else set()
 
     while True:
-        mutants = [mutant for mutant in core.mutants if mutant.name not in invalid]
+        mutants = [mutant for mutant in core.mutants if mutant.version not in invalid]
         core.write(out, mutants)
         # The unit tests show the errors soonest.
         errors = _cargo(out, wrapper, ["--test", UNIT])
         if not errors and with_simulator:
             errors = _cargo(out, wrapper, ["--bin", CHAOS])
         if not errors:
+            # Only now is it clear that the errors were not in the source itself.
+            record.write_text("\n".join(sorted(invalid)))
             return mutants
 
         unexplained = []
         for file, line, message in errors:
             suspects = [mutant for mutant in mutants if str(out / mutant.file) == file and _has_line(mutant.function, line)]
-            invalid.update(mutant.name for mutant in _blamed(suspects, line, message))
+            invalid.update(mutant.version for mutant in _blamed(suspects, line, message))
             unexplained += [] if suspects else [message]
         if unexplained:
             sys.exit("".join(unexplained))
-        record.write_text("\n".join(sorted(invalid)))
-        print(f"{len(invalid)} mutants do not compile; building without them", file=sys.stderr)
+        print("Some mutants do not compile; building without them", file=sys.stderr)
 
 
 def _blamed(suspects: list[Mutant], line: int, message: str) -> list[Mutant]:
     """Picks those of a function's mutants that may have caused an error. If they have not, the next build picks others."""
-    # A variable that lacks its value is reported where it is used.
-    assignments = [it for it in suspects if it.mutation.node.type == "expression_statement" and " = " in it.key]
-    if assignments and ("E0381" in message or "E0382" in message):
-        return assignments
+    # A variable that lacks its value is reported where it is used, and the message quotes the switch that has moved or skipped it.
+    quoted = [it for it in suspects if re.search(rf"\({it.number}[,)]", message)]
+    if quoted and ("E0381" in message or "E0382" in message):
+        return quoted
     in_line = [it for it in suspects if _has_line(it.mutation.node, line)]
     return [it for it in in_line if it.mutation.replaced] or in_line or suspects
 

@@ -30,11 +30,12 @@ class Case:
     arguments: tuple[str, ...]
     directory: str
 
-    def passes(self, variables: dict[str, str], timeout: float | None) -> bool:
+    def run(self, variables: dict[str, str], timeout: float | None) -> int:
+        """Returns the exit status, which is negative after a timeout or a signal."""
         with suppress(subprocess.TimeoutExpired):
             command, environment = [str(self.executable), *self.arguments], os.environ | variables | {"RUST_BACKTRACE": "0"}
-            return subprocess.run(command, cwd=self.directory, env=environment, capture_output=True, timeout=timeout).returncode == 0
-        return False
+            return subprocess.run(command, cwd=self.directory, env=environment, capture_output=True, timeout=timeout).returncode
+        return -1
 
 
 @dataclass(frozen=True)
@@ -47,7 +48,10 @@ class Reach:
     effects: dict[int, int]
 
     def catches(self, mutant: Mutant) -> bool:
-        return not self.case.passes({ON_VARIABLE: str(mutant.number)}, SLOWDOWN_MAX * self.seconds + GRACE_SECONDS)
+        timeout = SLOWDOWN_MAX * self.seconds + GRACE_SECONDS
+        status = self.case.run({ON_VARIABLE: str(mutant.number)}, timeout)
+        # A busy machine can cause a timeout or a kill too.
+        return status > 0 or (status < 0 and self.case.run({}, timeout / 2) == 0)
 
 
 def unit_tests(out: Path, pattern: str) -> list[Case]:
@@ -70,7 +74,7 @@ def measure(case: Case) -> Reach | None:
     if not record.exists():
         with tempfile.NamedTemporaryFile("r") as log:
             began = time.monotonic()
-            if not case.passes({LOG_VARIABLE: log.name}, None):
+            if case.run({LOG_VARIABLE: log.name}, None) != 0:
                 return None
             record.write_text(json.dumps([time.monotonic() - began, list(Counter(map(int, log)).items())]))
     seconds, effects = json.loads(record.read_text())

@@ -19,7 +19,7 @@ from switches import Mutant, SwitchedCore
 DATA_PATHS = [
     f"core/src/{it}" for it in ("log", "logdir", "replication", "raft", "deletion", "coordinator/txn", "coordinator/group/offsets")
 ]
-SURVIVED, NO_EFFECT, HARMLESS = "survived", "no effect", "harmless"
+NOT_RUN, SURVIVED, NO_EFFECT, HARMLESS = "not run", "survived", "no effect", "harmless"
 SAMPLE, CAUGHT_PERCENT_MIN = 300, 90
 # A mutant's loop may allocate without end.
 MEMORY_BYTES_MAX = 8 << 30
@@ -35,15 +35,15 @@ class Results:
         self.harmless = {f"{file} {key}" for file, keys in reasons.items() for key in keys}
 
     def of(self, mutant: Mutant) -> str:
-        return HARMLESS if mutant.name in self.harmless else self._outcomes.get(mutant.name, "not run")
+        return HARMLESS if mutant.name in self.harmless else self._outcomes.get(mutant.version, NOT_RUN)
 
     def is_open(self, mutant: Mutant) -> bool:
-        return self.of(mutant) in ("not run", SURVIVED, NO_EFFECT)
+        return self.of(mutant) in (NOT_RUN, SURVIVED, NO_EFFECT)
 
     def add(self, mutant: Mutant, outcome: str) -> None:
-        self._outcomes[mutant.name] = outcome
+        self._outcomes[mutant.version] = outcome
         with self._path.open("a") as file:
-            file.write(json.dumps([mutant.name, outcome]) + "\n")
+            file.write(json.dumps([mutant.version, outcome]) + "\n")
 
 
 def changed_since(revision: str, mutants: list[Mutant]) -> list[Mutant]:
@@ -105,11 +105,8 @@ def report(mutants: list[Mutant], results: Results) -> bool:
         missed, harmless = sum(map(results.is_open, members)), sum(results.of(mutant) == HARMLESS for mutant in members)
         caught = len(members) - missed - harmless
         print(f"{caught:6}  {missed:6}  {harmless:8}  {module}")
-    print(
-        f"{100 * caught / (caught + missed):.1f} % are caught; the bound is {CAUGHT_PERCENT_MIN} %"
-        if caught + missed
-        else "No mutant to try"
-    )
+    if caught + missed:
+        print(f"{100 * caught / (caught + missed):.1f} % are caught; the bound is {CAUGHT_PERCENT_MIN} %")
     return 100 * caught >= CAUGHT_PERCENT_MIN * (caught + missed)
 
 
@@ -126,8 +123,14 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--survivors", action="store_true", help="keep the last results, and try only the mutants that nothing caught")
     arguments = parser.parse_args()
 
-    if arguments.sample < 1:
-        parser.error("--sample must be at least 1")
+    if arguments.sample < 1 or arguments.seconds <= 0 or arguments.seeds < 0:
+        parser.error("--sample and --seconds must be positive, and --seeds cannot be negative")
+    if not re.fullmatch("[0-9]+|0x[0-9a-fA-F]+", arguments.first):
+        parser.error(f"--from {arguments.first} is no seed")
+    try:
+        re.compile(arguments.tests)
+    except re.PatternError as error:
+        parser.error(f"--tests: {error}")
     for path in arguments.paths:
         if not (Path(path).exists() and Path(path).is_relative_to("core/src")):
             parser.error(f"{path} is no file or directory in core/src")
@@ -142,17 +145,26 @@ def main() -> int:
     out.mkdir(parents=True, exist_ok=True)
     core, results = SwitchedCore(DATA_PATHS + arguments.paths), Results(out / "results.jsonl")
 
-    if outdated := results.harmless - {mutant.name for mutant in core.mutants}:
-        sys.exit("harmless.toml names mutants that no longer exist:\n" + "\n".join(sorted(outdated)))
+    files = {mutant.name.split()[0] for mutant in core.mutants}
+    unknown = results.harmless - {mutant.name for mutant in core.mutants}
+    if outdated := sorted(name for name in unknown if name.split()[0] in files or not Path("core/src", name.split()[0]).exists()):
+        sys.exit("harmless.toml names mutants that no longer exist:\n" + "\n".join(outdated))
     if not select(core.mutants, arguments):
-        print("No mutant is in these lines")
-        return 0
+        print("No mutant is selected")
+        # A change need not touch the code that holds data.
+        return 0 if arguments.diff else 2
 
     valid = build(out, core, with_simulator=arguments.seeds > 0)
     mutants = select(valid, arguments)
-    print(f"{len(mutants)} of {len(valid)} mutants are selected", file=sys.stderr)
-    wanted = [it for it in mutants if results.is_open(it) or not (arguments.survivors or results.of(it) == HARMLESS)]
-    is_green = judge(out, wanted, results, arguments)
+    print(f"{len(mutants)} of {len(valid)} mutants are selected; {len(core.mutants) - len(valid)} more do not compile", file=sys.stderr)
+
+    # A catch stands only while its test exists.
+    tests = {case.name for case in cases.unit_tests(out, "")}
+    for mutant in mutants:
+        is_kept = results.is_open(mutant) or results.of(mutant) in tests or results.of(mutant).startswith("seed ")
+        if not (arguments.survivors and is_kept):
+            results.add(mutant, NOT_RUN)
+    is_green = judge(out, list(filter(results.is_open, mutants)), results, arguments)
     return 0 if report(mutants, results) and is_green else 1
 
 

@@ -11,7 +11,9 @@ from tree_sitter import Node
 
 from syntax import ancestors, attributes_of, child, method_of, operands, operator_of, parts, text
 
-PREDICATE_TAKERS = re.compile(r"all|any|filter|r?find|r?position|partition(_point)?|retain(_mut)?|\w+_(and|while|if)|is_none_or")
+PREDICATE_TAKERS = re.compile(
+    r"all|any|filter|r?find|r?position|partition(_point)?|retain(_mut)?|\w+_(and|if)|(skip|take)_while|is_none_or"
+)
 BOUNDARIES = {"<": "<=", "<=": "<", ">": ">=", ">=": ">"}
 SIGNS = {"+": "-", "-": "+"}
 NEUTRAL = {"&&": "true", "||": "false"}
@@ -20,6 +22,7 @@ EFFECTS = ("call_expression", "try_expression", "assignment_expression", "compou
 # The compiler evaluates these, or they are no expressions.
 NOT_RUN = ("const_item", "static_item", "const_block", "function_item", "attribute_item", "array_type", "type_arguments", "tuple_pattern")
 DIVERGES = re.compile(r"\b(return|continue|break|unreachable!|panic!)")
+ASSERTION = re.compile(r"[\w.]*\bassert_\w+\(")
 PLANTED = r"[\w.() ]*\((crate::planted::)?Planted::\w+\)"
 
 
@@ -43,9 +46,10 @@ def mutations(function: Node) -> Iterator[Mutation]:
 
 
 def _reachable(node: Node) -> Iterator[Node]:
-    """Walks the code that runs in production: not that of tests or of planted bugs."""
+    """Walks the code that decides something in production: not that of tests, assertions or planted bugs."""
     is_planted = operator_of(node) in ("&&", "") and any(re.fullmatch(PLANTED, text(it)) for it in operands(node, "&&"))
-    if is_planted or node.type in NOT_RUN or "#[cfg(test)]" in attributes_of(node):
+    is_assertion = node.type == "expression_statement" and ASSERTION.match(text(node))
+    if is_planted or is_assertion or node.type in NOT_RUN or "#[cfg(test)]" in attributes_of(node):
         return
     yield node
 

@@ -5,6 +5,7 @@ import zlib
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 
 from tree_sitter import Node
@@ -80,6 +81,11 @@ class Mutant:
     def name(self) -> str:
         return f"{self.file.removeprefix('core/src/')} {self.key}"
 
+    @cached_property
+    def version(self) -> str:
+        """What is known of a mutant holds only while its function is unchanged."""
+        return f"{self.name} {zlib.crc32(self.function.text or b''):08x}"
+
 
 @dataclass(frozen=True)
 class Edit:
@@ -118,6 +124,9 @@ class SwitchedCore:
             sources[file] = _apply(source, edits[file] + removals) + import_line
         sources[LIBRARY.as_posix()] = b"#![allow(warnings)] " + sources[LIBRARY.as_posix()] + b"mod switch;\n"
 
+        for copy in list((directory / "core").rglob("*.rs")):
+            if copy.relative_to(directory).as_posix() not in sources:
+                copy.unlink()
         for file, source in sources.items():
             copy = directory / file
             if not copy.exists() or copy.read_bytes() != source:
@@ -125,20 +134,27 @@ class SwitchedCore:
                 copy.write_bytes(source)
 
     def _mutants_of(self, file: str) -> Iterator[Mutant]:
-        seen: Counter[str] = Counter()
+        found: list[tuple[str, Node, Mutation]] = []
         for function in self._functions[file]:
             is_constant = _const_keyword(function) and name_of(function) in self._constant_names
             is_test = any(it in ("#[cfg(test)]", "#[test]") for item in (function, *ancestors(function)) for it in attributes_of(item))
-            for mutation in () if is_constant or is_test or name_of(function) == "fmt" else mutations(function):
-                key = f"{name_of(function)}: {mutation.description[:DESCRIPTION_CHARS_MAX].strip()}"
-                seen[key] += 1
-                key += f" ({seen[key]})" * (seen[key] > 1)
-                # An edit elsewhere keeps the number, so the compiler can reuse this function.
-                number = zlib.crc32(f"{file} {key}".encode()) % NUMBERS
-                while number in self._numbers:
-                    number = (number + 1) % NUMBERS
-                self._numbers.add(number)
-                yield Mutant(number, file, function, mutation, key)
+            if not (is_constant or is_test or re.match("fmt$|assert_", name_of(function))):
+                found += [
+                    (f"{name_of(function)}: {it.description[:DESCRIPTION_CHARS_MAX].strip()}", function, it) for it in mutations(function)
+                ]
+
+        counts = Counter(key for key, _, _ in found)
+        seen: Counter[str] = Counter()
+        for key, function, mutation in found:
+            seen[key] += 1
+            # With the count, a new mutant of the same text cannot inherit the key of a harmless one.
+            key += f" ({seen[key]} of {counts[key]})" * (counts[key] > 1)
+            # An edit elsewhere keeps the number, so the compiler can reuse this function.
+            number = zlib.crc32(f"{file} {key}".encode()) % NUMBERS
+            while number in self._numbers:
+                number = (number + 1) % NUMBERS
+            self._numbers.add(number)
+            yield Mutant(number, file, function, mutation, key)
 
 
 def _edits(mutant: Mutant, order: int) -> Iterator[Edit]:
