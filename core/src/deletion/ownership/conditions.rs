@@ -1,7 +1,10 @@
 //! Tells the operator why a broker leaves its store alone, and how to end that.
 
-use super::{Access, Ownership, Standing, TAKEOVER};
-use crate::protocol::health::{Condition, ConditionKind};
+use super::{Access, LATE_SURVEYS_MAX, Ownership, Standing, TAKEOVER};
+use crate::{
+    ids::NodeId,
+    protocol::health::{Condition, ConditionKind},
+};
 
 impl Ownership {
     pub(crate) fn restore_conditions(&self) -> impl Iterator<Item = Condition> {
@@ -17,6 +20,15 @@ impl Ownership {
             .into_iter()
             .chain(reader)
             .map(|message| Condition::new(ConditionKind::RestoreUnfinished, message))
+    }
+
+    fn slow_store(&self, id: NodeId) -> Condition {
+        let message = format!(
+            "listing the object store takes broker {id} over {} ms, so its uploads and local retention wait; check the store, or \
+             raise remote.log.manager.task.interval.ms and seedlog.remote.upload.max.wait.ms",
+            self.lease_ms()
+        );
+        Condition::new(ConditionKind::StoreFailed, message)
     }
 
     pub(crate) fn condition(&self, standing: &Standing<'_>) -> Option<Condition> {
@@ -41,6 +53,7 @@ impl Ownership {
             Condition::new(ConditionKind::StoreDiffers, message)
         };
         match self.access {
+            Access::Granted if self.late_surveys >= LATE_SURVEYS_MAX => Some(self.slow_store(id)),
             Access::Pending | Access::Granted => None,
             // The store reports its own failure.
             Access::Unwritable => None,

@@ -46,9 +46,11 @@ pub(crate) const RESTORED: i64 = -1;
 /// A running original raises its claim at every tick, so a copy sees that well within the watch.
 const WATCH_TICKS: u64 = 3;
 const WATCH_MS_MIN: u64 = 2_000;
-/// Shorter than the watch: a broker that cannot list the store stops before a copy may begin.
+/// No longer than the watch: a broker that cannot list the store stops before a copy may begin.
 const LEASE_TICKS: u64 = 2;
-const LEASE_MS_MIN: u64 = 10_000;
+const LEASE_MS_MIN: u64 = WATCH_MS_MIN;
+/// After this many surveys in a row have outlasted their own lease, the store is reported as too slow.
+const LATE_SURVEYS_MAX: u8 = 3;
 /// The most outdated marks that one survey deletes.
 const DELETES_MAX: usize = 8;
 /// The content of a marker or a claim: the version of their format.
@@ -145,6 +147,7 @@ pub(crate) struct Ownership {
     access_since: Instant,
     /// The end of the last survey's lease.
     valid_until: Instant,
+    late_surveys: u8,
     was_granted: bool,
     survey: Option<Survey>,
     next_survey: Option<Trigger>,
@@ -312,8 +315,12 @@ impl Ownership {
             // If the foreign claim vanishes, this broker begins as after a start.
             self.claims.inherited = image.remote.claim().sequence;
         }
-        let lease_ms = self.interval_ms.saturating_mul(LEASE_TICKS);
-        self.valid_until = survey.began.plus_millis(lease_ms.max(LEASE_MS_MIN));
+        self.valid_until = survey.began.plus_millis(self.lease_ms());
+        self.late_surveys = if now < self.valid_until {
+            0
+        } else {
+            self.late_surveys.saturating_add(1)
+        };
         self.was_granted |= access == Access::Granted;
     }
 
@@ -399,6 +406,10 @@ impl Ownership {
                 self.puts.insert(store.submit(StoreOp::Put { key, parts }));
             }
         }
+    }
+
+    fn lease_ms(&self) -> u64 {
+        (self.interval_ms.saturating_mul(LEASE_TICKS)).max(LEASE_MS_MIN)
     }
 
     fn watch_ms(&self) -> u64 {

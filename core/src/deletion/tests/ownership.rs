@@ -289,6 +289,32 @@ fn lease_outlasts_a_failed_survey_and_ends_before_a_copy_may_begin() {
     assert_eq!(permission(10_000, 19_999), Permission::Upload);
     assert_eq!(permission(10_000, 20_000), Permission::Read);
     assert_eq!(permission(100, 1_000), Permission::Upload);
+
+    for tick_ms in [100, 1_000, 3_000, 30_000] {
+        let mut copy = Site::restarted();
+        copy.tick_ms = tick_ms;
+        // The watch begins at the first tick.
+        let watch_ms = (copy.ticks_to(Permission::Upload).unwrap() - 1) as u64 * tick_ms;
+        assert_eq!(permission(tick_ms, watch_ms), Permission::Read, "{tick_ms}");
+    }
+}
+
+#[test]
+fn store_that_lists_too_slowly_for_the_lease_is_reported_until_it_recovers() {
+    let mut site = Site::granted(500);
+    site.has_controller = false;
+    for is_reported in [false, false, true] {
+        site.ownership.tick(500);
+        site.drive(|ownership, standing, store| ownership.run(standing, store));
+        site.millis += 3_000;
+        site.settle();
+        assert_eq!(site.permission(), Permission::Read);
+        assert_eq!(site.warning().contains("over 2000 ms"), is_reported);
+    }
+
+    site.tick();
+    assert_eq!(site.permission(), Permission::Upload);
+    assert_eq!(site.warning(), "");
 }
 
 #[test]
