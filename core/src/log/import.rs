@@ -73,8 +73,7 @@ impl ImportedLog {
     }
 
     /// Returns the next filler for the gap before `offset`, at which a batch has `next_epoch`. It lies within one epoch.
-    pub(crate) fn filler(&mut self, offset: Offset, next_epoch: Epoch) -> Bytes {
-        self.has_fillers = true;
+    pub(crate) fn filler(&self, offset: Offset, next_epoch: Epoch) -> Bytes {
         let mut starts = self.kafka_epochs.entries().iter().map(|it| it.1);
         let epoch_end = starts.find(|start| *start > self.end).unwrap_or(offset);
         let end = offset.min(epoch_end).min(self.end + i64::from(i32::MAX));

@@ -78,7 +78,6 @@ impl MetaProperties {
         let text = std::str::from_utf8(bytes).map_err(|_| MetaError::Unreadable)?;
         let value = |wanted: &'static str| {
             text.lines()
-                .filter(|line| !line.starts_with(['#', '!']))
                 .filter_map(|line| line.split_once('='))
                 .find(|(key, _)| key.trim() == wanted)
                 .map(|(_, value)| value.trim().to_owned())

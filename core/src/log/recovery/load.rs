@@ -123,9 +123,14 @@ impl Recovery {
         let lacks_first =
             (segments.is_empty() && self.flushed > start) || self.lost_first_segment().is_some();
         let first = orphans.iter().rfind(|base| **base <= start);
+        // The segment with the log start may be the lost one, while an earlier one still awaits its deletion.
+        let needed_after = match segments.iter().rfind(|it| it.base <= start) {
+            Some(earlier) if self.flushed > start => earlier.base,
+            _ => start,
+        };
         let later = orphans.iter().find(|base| {
             self.hint.shared_name
-                && **base > start
+                && **base > needed_after
                 && !self.planted.has(Planted::MISSING_SEGMENT_ACCEPTED)
         });
         if let Some(base) = if lacks_first {

@@ -261,10 +261,12 @@ impl Recovery {
                 if let Some(file) = self.failed_file(w, slot, fault) {
                     return Err(Failure::Offline(file, None, offline_reason(fault)));
                 }
-                // The index file is not open, and must be truncated when it is.
+                // The index file stays closed, and must be truncated when it is opened again.
                 if let Slot::Required(kind) = slot {
                     let segment = w.segments.at_mut(self.at);
-                    segment.handle_mut(kind).id = None;
+                    if let Some(file) = segment.handle_mut(kind).id.take() {
+                        w.durability.close_file(&mut w.env, file);
+                    }
                     let generation = segment.handle_mut(kind).bump();
                     if let Some(index) = segment.memory_mut() {
                         index.on_truncation_submitted(kind, generation);

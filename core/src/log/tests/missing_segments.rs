@@ -4,6 +4,7 @@ use super::{
     compaction::{clean, compacted, half_cleaned, rows},
     disk::{Disk, Keep},
     host::{Host, TOPIC_ID, batch, dir, fresh, small_config},
+    stored_log::{Stored, check},
 };
 use crate::{
     config::LogConfig,
@@ -180,4 +181,18 @@ fn deleted_segments_are_not_missing_even_without_the_log_start_checkpoint() {
         assert!(host.log.is_open());
         assert_eq!(host.log.end(), hint.synced);
     }
+}
+
+#[test]
+fn lost_segment_with_the_log_start_is_noticed_behind_one_that_awaits_deletion() {
+    let log = Stored::new().without("20.log");
+    check(
+        |it| it.outcome(),
+        &[
+            (log.start(20), "offline: missing 20.log"),
+            (log.start(24), "offline: missing 20.log"),
+            (log.start(24).replicas(3), "offline: missing 20.log"),
+            (log.start(40), "40..56"),
+        ],
+    );
 }

@@ -124,6 +124,11 @@ fn invalid_index_is_rebuilt_from_its_last_trustworthy_entry() {
             (log.failing("read 40.timeindex", Io), whole),
             (log.failing("open 40.index", NotFound), whole),
             (log.without("40.index").failing("create", NoSpace), whole),
+            (
+                log.without("40.index")
+                    .failing("truncate 40.index", NoSpace),
+                whole,
+            ),
         ],
     );
 }
