@@ -153,7 +153,7 @@ fn unknown_candidate_needs_the_cluster_id_this_key_and_a_later_log() {
     let later = addressed(vote(9, 2, position(1, 5)));
     let anonymous = VoteRequest {
         cluster_id: None,
-        ..later.clone()
+        ..later
     };
     for (request, outcome) in [
         (later, Ok(true)),
