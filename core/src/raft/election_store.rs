@@ -191,9 +191,8 @@ mod tests {
                 result: Ok(result),
             };
             if election_store.awaits(completion.id) {
-                election_store
-                    .on_completion(&mut storage, completion)
-                    .unwrap();
+                let is_durable = election_store.on_completion(&mut storage, completion);
+                assert_eq!(is_durable.unwrap(), election_store.holds(&vote));
             }
         }
         assert!(election_store.holds(&vote));

@@ -106,6 +106,17 @@ fn append_reports_only_a_timestamp_that_the_broker_has_set() {
 }
 
 #[test]
+fn batch_is_not_readable_before_its_write_although_a_later_one_is_written() {
+    let mut host = flushed_log(200);
+    submit(&mut host, 100);
+    submit(&mut host, 100);
+    host.run_all_but(|it| matches!(it.op, FileOp::Write { at: 100, .. }));
+    assert_eq!(host.log.readable_end(), 1);
+    host.run();
+    assert_eq!(host.log.readable_end(), 3);
+}
+
+#[test]
 fn failed_write_takes_the_epochs_and_producers_of_its_batches() {
     let mut host = flushed_log(LARGE);
     host.append(&sequenced_batch(1, 0, 0, 1)).unwrap();
