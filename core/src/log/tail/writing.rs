@@ -262,7 +262,7 @@ impl Log {
                 }
                 return Err(Failure::Fault(file, fault));
             }
-            // Another process took the reserved space. The batches stay, and no further one is accepted.
+            // Another process took the reserved space. The batches stay, and no further one is accepted on a reservation.
             Err(_) if !counts_short_write => {
                 w.tail.writer.retry_at = Some(retry_at);
                 w.report_disk_full(write.segment);

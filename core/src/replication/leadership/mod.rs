@@ -6,8 +6,8 @@ mod straggling;
 use std::collections::BTreeMap;
 
 use super::{
-    FlushPolicy, FollowerFetch, FollowerProgress, IsrMember, IsrProposal, IsrResponse,
-    KnownBrokers, ProposalId, isr::Isr, stragglers::Straggler,
+    FollowerFetch, FollowerProgress, IsrMember, IsrProposal, IsrResponse, KnownBrokers, ProposalId,
+    isr::Isr, stragglers::Straggler,
 };
 use crate::{
     ids::{Epoch, NodeId, Offset},
@@ -74,22 +74,13 @@ pub struct Leadership {
     stored_end: Option<Offset>,
     /// The end of the records that followers may read.
     end: Offset,
-    /// The flush policy that the whole ISR is known to apply.
-    flush_policy: FlushPolicy,
     straggler: Option<Straggler>,
 }
 
 impl Leadership {
     /// Starts a leader epoch at `log_end`.
-    ///
-    /// A follower that fetches in this epoch has applied all earlier metadata, so its fetch offsets honour the given flush policy.
     #[must_use]
-    pub fn new(
-        assignment: &LeaderAssignment,
-        log_end: Offset,
-        flush_policy: FlushPolicy,
-        now: Instant,
-    ) -> Self {
+    pub fn new(assignment: &LeaderAssignment, log_end: Offset, now: Instant) -> Self {
         let followers = assignment.followers();
         Self {
             epoch: assignment.epoch,
@@ -104,7 +95,6 @@ impl Leadership {
                 .collect(),
             stored_end: None,
             end: log_end,
-            flush_policy,
             straggler: None,
         }
     }
@@ -164,11 +154,6 @@ impl Leadership {
         self.followers()
             .filter_map(|(node, follower)| Some((node, follower.end()?)))
             .collect()
-    }
-
-    /// Records that followers may stop fsyncing, for the rest of this epoch.
-    pub(super) const fn weaken_flush_policy(&mut self) {
-        self.flush_policy = FlushPolicy::Replicated;
     }
 
     /// Returns `min_insync_replicas`, capped at the replication factor.

@@ -23,13 +23,7 @@ impl Partition {
         }
         self.log.limit_removal_offset();
         self.handover.on_elected(self.log.end());
-        let flush_policy = self.settings.flush_policy;
-        let leadership = Leadership::new(
-            &self.assignment,
-            self.log.end(),
-            flush_policy,
-            log.now.instant,
-        );
+        let leadership = Leadership::new(&self.assignment, self.log.end(), log.now.instant);
         effects.events.push(Event::BecameLeader {
             partition: self.name.clone(),
             epoch: leadership.epoch(),

@@ -261,12 +261,8 @@ impl Partition {
         self.log.set_config(Arc::clone(&settings.log));
         let durable = settings.flush_policy == FlushPolicy::Durable
             && self.settings.flush_policy != settings.flush_policy;
-        match (&mut self.role, settings.flush_policy) {
-            (Role::Leading(leadership, _), FlushPolicy::Replicated) => {
-                leadership.weaken_flush_policy()
-            }
-            (Role::Following(following), _) => following.reset_readiness(),
-            _ => {}
+        if let Role::Following(following) = &mut self.role {
+            following.reset_readiness();
         }
         if durable {
             self.flush.on_switch_to_durable(&self.log);

@@ -4,8 +4,8 @@ use crate::{
     ids::{Epoch, NodeId, Offset},
     planted::PlantedSet,
     replication::{
-        FlushPolicy, FollowerFetch, FollowerProgress, IsrMember, IsrProposal, IsrResponse,
-        KnownBroker, KnownBrokers, LeaderAssignment, Leadership, leadership::LeaderView,
+        FollowerFetch, FollowerProgress, IsrMember, IsrProposal, IsrResponse, KnownBroker,
+        KnownBrokers, LeaderAssignment, Leadership, leadership::LeaderView,
     },
     time::Instant,
 };
@@ -40,7 +40,7 @@ pub(super) fn assignment(replicas: &[i32], isr: &[i32], partition_epoch: i32) ->
 
 pub(super) fn leadership(replicas: &[i32], isr: &[i32]) -> Leadership {
     let assignment = assignment(replicas, isr, 5);
-    Leadership::new(&assignment, 10, FlushPolicy::Durable, at(0))
+    Leadership::new(&assignment, 10, at(0))
 }
 
 pub(super) fn fetch(node: i32, fetch_offset: Offset) -> FollowerFetch {
@@ -117,7 +117,7 @@ fn completed_reassignment_raises_the_effective_min_isr_in_the_same_epoch() {
 fn replicas_that_are_being_added_do_not_raise_the_effective_min_isr() {
     let mut assignment = assignment(&[1, 2], &[1], 5);
     assignment.adding = 1;
-    let leader = Leadership::new(&assignment, 10, FlushPolicy::Durable, at(0));
+    let leader = Leadership::new(&assignment, 10, at(0));
     assert!(leader.has_min_isr(2));
 }
 
