@@ -4,7 +4,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>seedlog</groupId>
   <artifactId>seedlog-junit</artifactId>
-  <version>0.4.0</version>
+  <version>0.5.0</version>
   <description>Real Kafka-compatible brokers for JUnit tests, with scripted faults</description>
   <licenses>
     <license>

@@ -31,7 +31,7 @@
     <dependency>
       <groupId>seedlog</groupId>
       <artifactId>seedlog-junit</artifactId>
-      <version>0.4.0</version>
+      <version>0.5.0</version>
       <scope>test</scope>
     </dependency>
     <!-- ANCHOR_END: dependency -->
