@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
     process::{Command, Stdio},
     sync::LazyLock,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use seedlog_test_support::tools;
@@ -68,12 +68,20 @@ pub(crate) fn run(
     let meter = Meter::start(cluster);
     meanwhile();
     let line = lines.next();
+
+    // As with the raw load, a broker must not gain by leaving its data in the page cache.
+    let begin = Instant::now();
+    if workload.saturates_writes() {
+        rustix::fs::sync();
+    }
+    let sync_seconds = begin.elapsed().as_secs_f64();
+
     let sample = meter.stop();
     assert!(child.wait().unwrap().success());
     let result: Value = serde_json::from_str(&line.unwrap()).unwrap();
     Sample {
         bytes: result["bytes"].as_f64().unwrap(),
-        seconds: result["seconds"].as_f64().unwrap(),
+        seconds: result["seconds"].as_f64().unwrap() + sync_seconds,
         millis: result["millis"]
             .as_array()
             .into_iter()

@@ -109,9 +109,16 @@ pub(crate) const BASE: Workload = Workload {
     has_baseline: true,
     flags: &[],
     warm_up_flags: None,
-    policies: &[NO_FSYNC],
+    policies: &[DEFAULTS],
     metrics: &[THROUGHPUT, CPU],
 };
+
+impl Workload {
+    /// Whether franz-go produces as fast as it can, which is its mode unless a flag sets another.
+    pub(crate) fn saturates_writes(&self) -> bool {
+        !self.flags.iter().any(|flag| flag.starts_with("-mode="))
+    }
+}
 
 /// Release 0.4.0, as a baseline, does not verify what it wrote in the last two seconds.
 pub(crate) const ONE_CONSUMER: Workload = Workload {
@@ -128,7 +135,6 @@ pub(crate) const THREE_CONSUMERS: Workload = Workload {
 const FIXED_RATE: Workload = Workload {
     name: "Latency at 2,000 records/s",
     flags: &["-mode=latency"],
-    policies: &[NO_FSYNC, DEFAULTS],
     metrics: &[P50, P99, P999, CPU],
     ..BASE
 };
@@ -138,7 +144,6 @@ const fn produce(name: &'static str, partitions: i32, batch_kib: usize) -> Workl
         name,
         load: Load::Produce { batch_kib },
         partitions,
-        policies: &[DEFAULTS],
         ..BASE
     }
 }
@@ -153,7 +158,11 @@ const fn backlog(name: &'static str, partitions: i32, batch_kib: usize) -> Workl
 }
 
 pub(crate) const WORKLOADS: &[Workload] = &[
-    produce("raw produce, 6 partitions, 16 KiB", 6, 16),
+    Workload {
+        policies: &[DEFAULTS, FSYNC, NO_FSYNC],
+        metrics: &[THROUGHPUT, DISK_SHARE, CPU],
+        ..produce("raw produce, 6 partitions, 16 KiB", 6, 16)
+    },
     produce("raw produce, 100 partitions, 16 KiB", 100, 16),
     produce("raw produce, 1,000 partitions, 16 KiB", 1000, 16),
     produce("raw produce, 6 partitions, 256 KiB", 6, 256),
@@ -176,14 +185,11 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     },
     Workload {
         name: "Produce, 6 partitions",
-        policies: &[NO_FSYNC, FSYNC, DEFAULTS],
-        metrics: &[THROUGHPUT, DISK_SHARE, CPU],
         ..BASE
     },
     Workload {
         name: "Produce, 100 partitions",
         partitions: 100,
-        policies: &[NO_FSYNC, DEFAULTS],
         ..BASE
     },
     Workload {
@@ -213,7 +219,6 @@ pub(crate) const WORKLOADS: &[Workload] = &[
         name: "Accept in a share group",
         has_baseline: false,
         flags: &["-mode=share", "-size=100"],
-        policies: &[NO_FSYNC, DEFAULTS],
         metrics: &[THROUGHPUT, CPU_PER_RECORD],
         ..BASE
     },
@@ -221,7 +226,6 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     Workload {
         name: "End to end at 20 MB/s",
         flags: &["-mode=mixed"],
-        policies: &[DEFAULTS],
         metrics: &[P50, P99, CPU],
         ..BASE
     },
@@ -229,26 +233,17 @@ pub(crate) const WORKLOADS: &[Workload] = &[
         name: "Transaction",
         partitions: 2,
         flags: &["-mode=commit"],
-        policies: &[DEFAULTS],
         metrics: &[P50],
         ..BASE
     },
     Workload {
         name: "Produce, 1,000 partitions",
         partitions: 1000,
-        policies: &[DEFAULTS],
         ..BASE
     },
     Workload {
         brokers: 3,
         ..produce("raw produce, three brokers", 6, 16)
-    },
-    Workload {
-        name: "Produce, three brokers",
-        brokers: 3,
-        policies: &[NO_FSYNC, DEFAULTS],
-        metrics: &[THROUGHPUT, DISK_SHARE, CPU],
-        ..BASE
     },
     Workload {
         name: "Latency at 2,000 records/s, three brokers",
