@@ -198,6 +198,13 @@ impl Segment {
             && self.max.is_some_and(|max| max.timestamp > now_ms)
     }
 
+    /// Returns the largest timestamp if only the time index file tells it. A flipped bit may have lowered it.
+    pub(super) fn unverified_max(&self) -> Option<i64> {
+        let is_unverified =
+            self.is_max_unconfirmed && self.found_max.is_none() && self.memory().is_none();
+        self.max.filter(|_| is_unverified).map(|max| max.timestamp)
+    }
+
     pub(super) fn memory(&self) -> Option<&MemoryIndex> {
         match &self.indexes {
             Indexes::Memory(index) => Some(index),

@@ -103,10 +103,15 @@ impl Writer<'_> {
             "a replay of the journal would undo the truncation"
         );
         // Operations on one file are ordered, so the truncation runs after the writes in flight.
-        self.tail.truncate(offset);
+        self.forget_positions_from(offset);
         self.durability.abandon_unwritten();
+        self.reader.cancel(self.env.events, ReadError::NotOpen);
+    }
+
+    /// Forgets where the batches from `offset` on were, since others will take their place.
+    pub(super) fn forget_positions_from(&mut self, offset: Offset) {
+        self.tail.truncate(offset);
         self.reader.truncate_resume_points(offset);
         self.reader.truncate_scrub(offset);
-        self.reader.cancel(self.env.events, ReadError::NotOpen);
     }
 }

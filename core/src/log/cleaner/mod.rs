@@ -119,6 +119,9 @@ impl Log {
         {
             return;
         }
+        // A power loss can bring back a deleted segment without its tail, which a pass would take for lost records.
+        self.delete_below_start(cx);
+
         let now_ms = budget.expiry_time.as_millis();
         let mut w = self.writer(cx);
         if w.segments
@@ -131,7 +134,7 @@ impl Log {
         let w = self.writer(cx);
         w.segments.release_indexes(w.durability);
         if config.min_compaction_lag_ms > 0 {
-            self.read_dirty_timestamps(cx);
+            self.read_dirty_timestamps(cx, now_ms.saturating_sub(config.min_compaction_lag_ms));
         }
         let stable = self.last_stable_offset(high_watermark);
         if let Some(dirty) = selection::dirty_range(self, config, stable, now_ms) {
@@ -150,8 +153,9 @@ impl Log {
         }
     }
 
-    /// Loads the largest timestamps that the next check needs, the way retention does.
-    fn read_dirty_timestamps(&mut self, cx: &mut LogContext<'_>) {
+    /// Loads the largest timestamps that the next check needs, the way retention does. If a time index makes its segment old
+    /// enough, that is no newer than `lag_start_ms`, the batches must confirm it.
+    fn read_dirty_timestamps(&mut self, cx: &mut LogContext<'_>, lag_start_ms: i64) {
         let segments = self.segments();
         let first = segments.floor(self.first_dirty_offset()).unwrap_or(0);
         let mut unknown: Vec<(usize, Offset)> = (first..segments.len())
@@ -162,7 +166,10 @@ impl Log {
         unknown.truncate(Capacity::CleanerTimestampReads.fit(cx.planted, unknown.len()));
         let doubted = segments[first..]
             .iter()
-            .find(|it| it.has_unverified_future(cx.now.wall.as_millis()))
+            .find(|it| {
+                it.has_unverified_future(cx.now.wall.as_millis())
+                    || it.unverified_max().is_some_and(|max| max <= lag_start_ms)
+            })
             .map(|it| it.base);
         self.run_reader(cx, |reader, src| {
             for (at, base) in unknown {

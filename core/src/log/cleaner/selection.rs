@@ -53,10 +53,9 @@ pub(super) fn dirty_range(
         let is_within_min_lag = || {
             let newest = |max: i64| if max >= 0 { max } else { log.last_write_ms(at) };
             let lag = config.min_compaction_lag_ms;
-            lag > 0
-                && segment
-                    .max
-                    .is_none_or(|max| now_ms.saturating_sub(newest(max.timestamp)) < lag)
+            let verified = segment.max.filter(|_| segment.unverified_max().is_none());
+            let largest = verified.map(|max| max.timestamp.max(segment.found_max.unwrap_or(-1)));
+            lag > 0 && largest.is_none_or(|max| now_ms.saturating_sub(newest(max)) < lag)
         };
         if next > limit
             || segment.memory().is_some()

@@ -40,10 +40,11 @@ pub(super) fn confirm_and_scan(
     // An index that this process built and still holds was never read from a file.
     let segment = src.segments.find(lookup.segment);
     let is_stored = segment.is_some_and(|it| it.memory().is_none() || it.found_max != Some(-1));
-    // Neither was the entry of a batch that is not written yet.
+    // Neither was the entry of a batch that is not written yet. In a file, an offset that high is corrupt.
+    let is_in_memory = segment.is_some_and(|it| it.memory().is_some());
     let written_end = src.durability.written_end();
-    let mut entries =
-        (entries.into_iter().flatten()).filter(|it| is_stored && it.offset < written_end);
+    let is_unwritten = |entry: &MaxTimestamp| is_in_memory && entry.offset >= written_end;
+    let mut entries = (entries.into_iter().flatten()).filter(|it| is_stored && !is_unwritten(it));
     match entries.next() {
         Some(entry) => confirm(reader, src, lookup, entry, Then::Scan(entries.next(), from)),
         None => reader.seek_offset(

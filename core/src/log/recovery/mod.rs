@@ -402,6 +402,8 @@ impl Recovery {
             }
         }
         if self.stop_at.is_some() {
+            // The scan cuts a torn batch too, so the log may end below the requested offset.
+            w.forget_positions_from(end);
             return w.env.events.push(LogEvent::Truncated { end });
         }
         let (partition, topic_id) = (w.env.partition.clone(), self.topic_id);

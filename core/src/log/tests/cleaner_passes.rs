@@ -389,6 +389,46 @@ fn empty_time_index_does_not_extend_the_minimum_lag() {
 }
 
 #[test]
+fn deleted_segment_that_returns_without_its_tail_stops_no_pass() {
+    let (mut disk, hint) = dirty();
+    disk.tamper(&path_of(0, ".log"), |file| file.truncate(file.len() / 2));
+    let mut host = Host::opened(
+        disk,
+        compacted(),
+        OpenHint {
+            log_start: 2,
+            ..hint
+        },
+    );
+    clean(&mut host);
+    assert!(host.log.is_open());
+    assert!(host.log.first_dirty_offset() > 2);
+}
+
+#[test]
+fn only_the_batches_end_the_minimum_lag() {
+    let (mut disk, hint) = dirty();
+    disk.tamper(&path_of(0, ".timeindex"), |index| {
+        index.chunks_mut(12).for_each(|entry| entry[..8].fill(0));
+    });
+    let mut host = Host::opened(disk, compacted(), hint);
+    let mut config = LogConfig {
+        min_compaction_lag_ms: host.now.wall.as_millis(),
+        ..LogConfig::default()
+    };
+    for _ in 0..3 {
+        clean_with(&mut host, &config, 7);
+    }
+    assert_eq!(host.log.first_dirty_offset(), 0);
+
+    config.min_compaction_lag_ms = 1;
+    for _ in 0..3 {
+        clean_with(&mut host, &config, 7);
+    }
+    assert!(host.log.first_dirty_offset() > 2);
+}
+
+#[test]
 fn copy_continues_during_an_fsync_but_starts_no_second_one() {
     let (disk, hint) = with_keys(segments_of(100), 0..4).stop();
     for (chunk, expected) in [(0, 1), (1, 1), (2, 0)] {

@@ -10,6 +10,7 @@ use super::{
         short_max_lag, start, wait, write, write_with,
     },
     host::{Host, batch, batch_of, partition, small_config},
+    missing_segments::{is_missing, without},
     single_steps::{call, hold, names, perform, restarted, trace},
 };
 use crate::{
@@ -457,6 +458,31 @@ fn pass_merges_as_many_segments_as_fit_into_one() {
         });
         assert!(host.events.contains(&report), "{:?}", host.events);
     }
+}
+
+#[test]
+fn pass_does_not_merge_across_a_missing_segment_after_a_batch_that_ends_its_turn() {
+    // Decompressing it exceeds the work of one turn, so the walk stops before it checks the segment's end.
+    let value = vec![0; 200_000];
+    let mut builder = BatchBuilder::new(Compression::of(CompressionType::Lz4));
+    let record = NewRecord::new(1000, Some(b"key"), Some(&value));
+    builder.append(&record).unwrap();
+    let mut host = opened(segments_of(100));
+    append(&mut host, &builder.build().unwrap());
+    for key in 1..4 {
+        write(&mut host, &[(key, Some(1))]);
+    }
+    assert_eq!(bases(&host), [0, 1, 2, 3]);
+
+    let (disk, hint) = host.stop();
+    let mut host = Host::opened(without(&disk, 1), segments_of(1 << 20), hint);
+    assert!(is_due(&mut host, &LogConfig::default(), 4));
+    assert!(
+        !host.log.is_open() && is_missing(&host),
+        "{:?}",
+        host.events
+    );
+    assert_eq!(bases(&host), [0, 2, 3]);
 }
 
 #[test]

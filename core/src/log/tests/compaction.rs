@@ -365,6 +365,8 @@ fn pass_respects_high_watermark_minimum_lag_and_dirty_ratio() {
     assert_eq!(rows(&mut host), cleaned_below(bases[1]));
     config.min_cleanable_dirty_ppm = 0;
     config.min_compaction_lag_ms = host.now.wall.as_millis() - 1000 - bases[2];
+    // The first two checks read the time index and the batches.
+    clean_with(&mut host, &config, 60);
     clean_with(&mut host, &config, 60);
     assert_eq!(rows(&mut host), cleaned_below(bases[2]));
 }

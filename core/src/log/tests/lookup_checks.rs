@@ -238,3 +238,19 @@ fn index_that_this_process_wrote_is_confirmed_once_it_has_left_memory() {
     host.disk.tamper(&path(0, "timeindex"), change);
     assert_eq!(find(&mut host, time_of(7)), Some(7));
 }
+
+#[test]
+fn time_entry_beyond_the_log_end_skips_no_record() {
+    let timestamps = [10, 50, 10, 10, 10, 10, 10, 10, 10, 10, 90];
+    let mut host = log_of(layout(100), timestamps.map(|it| sized(it, 100)));
+    assert!(host.flush_all());
+    host.disk.tamper(&path(0, "timeindex"), |it| it[8] ^= 1);
+    assert_eq!(find(&mut host, 50), Some(2));
+}
+
+#[test]
+fn wrong_offset_at_the_end_of_a_search_block_skips_no_record() {
+    let mut host = restart_after(written(11), shrink_reads);
+    host.disk.tamper(&path(0, "timeindex"), |it| it[20] ^= 1);
+    assert_eq!(find(&mut host, time_of(10)), Some(10));
+}

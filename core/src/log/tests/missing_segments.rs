@@ -28,7 +28,7 @@ fn stop(host: Host) -> (Disk, OpenHint, Vec<Offset>) {
     (disk, hint, bases)
 }
 
-fn without(disk: &Disk, base: Offset) -> Disk {
+pub(super) fn without(disk: &Disk, base: Offset) -> Disk {
     let mut disk = disk.clone();
     for suffix in ["log", "index", "timeindex"] {
         disk.overwrite(&dir().join(&format!("{base:020}.{suffix}")), None);
@@ -36,7 +36,7 @@ fn without(disk: &Disk, base: Offset) -> Disk {
     disk
 }
 
-fn is_missing(host: &Host) -> bool {
+pub(super) fn is_missing(host: &Host) -> bool {
     host.events.iter().any(|event| {
         matches!(
             event,
@@ -195,4 +195,10 @@ fn lost_segment_with_the_log_start_is_noticed_behind_one_that_awaits_deletion() 
             (log.start(40), "40..56"),
         ],
     );
+}
+
+#[test]
+fn leftover_indexes_below_the_start_of_an_emptied_log_show_no_loss() {
+    let log = Stored::new().without("40.log").crashed(56, 56).start(56);
+    check(|it| it.outcome(), &[(log, "56..56 recovered")]);
 }

@@ -259,3 +259,11 @@ fn checkpoint_does_not_replace_write_times_that_are_still_being_read() {
     trace(&mut host);
     assert_eq!((save(&mut host), host.log.last_write_ms(0)), (0, 5000));
 }
+
+#[test]
+fn negative_time_entry_does_not_keep_an_expired_segment() {
+    let mut host = restarted(with_timestamps(&[1000, 9000]));
+    let index = format!("orders-0/{:020}.timeindex", 0);
+    host.disk.tamper(&index, |it| it[0] |= 0x80);
+    assert_eq!(check(&mut host, 2000, 2), [1]);
+}

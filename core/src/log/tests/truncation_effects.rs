@@ -2,9 +2,11 @@
 
 use super::{
     compaction::half_cleaned,
+    single_steps::path_of,
     stored_log::{Stored, Traced, batch_at, batches_below, padded, ten_batches},
 };
 use crate::{
+    config::LogConfig,
     ids::{Epoch, Offset},
     log::{
         FetchSlice, FlushSet, Log, LogContext, LogEvent, ReadError, ReadForm, ReadOutcome,
@@ -257,4 +259,29 @@ fn full_truncation_of_a_log_without_files_does_not_limit_its_checkpoints() {
     let mut log = stored.in_service();
     log.call(TRUNCATIONS[1]);
     assert!(!log.host.log.is_emptying());
+}
+
+#[test]
+fn truncation_that_ends_early_forgets_the_positions_of_the_lost_batches() {
+    let config = LogConfig {
+        index_interval_bytes: 4096,
+        ..ten_batches()
+    };
+    let mut log = Stored::of(config, batches_below(42))
+        .compacted()
+        .in_service();
+    batches_below(52).skip(21).for_each(|it| log.append(&it));
+    log.run();
+    log.host
+        .disk
+        .tamper(&path_of(40, ".log"), |file| file[299] ^= 1);
+    truncate(&mut log, 50);
+    assert_eq!(log.host.log.end(), 44);
+
+    for base in [46, 48, 50] {
+        log.append(&batch_at(base));
+    }
+    log.run();
+    let request = bytes_request(&mut log, 46);
+    assert_eq!(read(&mut log, request).base_offset, 46);
 }

@@ -106,6 +106,21 @@ impl RemoteLog {
             it.delete_before(log, local_start, effects)
         });
         assert_eq!(table.get(slot).log().start(), local_start);
+        Self::on(table, slot, end)
+    }
+
+    /// The local log is empty, and starts where the remote one ends.
+    pub(super) fn without_local_segments(end: Offset) -> Self {
+        let mut table = Table::new(PlantedSet::NONE);
+        let mut partition = new_partition(0, leading(&[1], &[1]));
+        partition.hint.log_start = end;
+        let slot = table.add_open(partition);
+        let log = table.get(slot).log().probe();
+        assert_eq!((log.start, log.segments.len()), (end, 0));
+        Self::on(table, slot, end)
+    }
+
+    fn on(mut table: Table, slot: SlotId, end: Offset) -> Self {
         table.partitions.store().enable(Keys::new("cluster"));
         table.partitions.store().set_sources(Vec::new());
         (table.partitions).configure_remote(at(0), None, LOOKUP_TIMEOUT_MS);

@@ -49,6 +49,19 @@ fn lookup_downloads_nothing_that_the_local_log_has() {
 }
 
 #[test]
+fn leader_without_a_local_segment_searches_the_remote_tier() {
+    for (target, expected) in [
+        (Timestamp(5), Some(0)),
+        (Timestamp(timestamp(7)), Some(7)),
+        (Timestamp(timestamp(8)), None),
+        (MaxTimestamp, Some(7)),
+    ] {
+        let mut log = RemoteLog::without_local_segments(8);
+        assert_eq!(log.look_up(target), Ok(expected), "{target:?}");
+    }
+}
+
+#[test]
 fn lookup_returns_no_record_below_the_log_start() {
     for (start, expected) in [
         (3, Ok(Some(3))),
