@@ -32,16 +32,12 @@ use tokio::{
 use super::{TestArgs, history::Partition, incarnation::Member, recorder::Recorder};
 
 /// Failovers and the sessions that brokers define are shorter than by default, so that each fault takes only seconds.
-const SETTINGS: [(&str, &str); 5] = [
+const SETTINGS: [(&str, &str); 4] = [
     // A follower that left the ISR early would stay out for seconds after its fault.
     ("seedlog.replica.stall.timeout.ms", "0"),
     ("broker.session.timeout.ms", "2000"),
     ("broker.heartbeat.interval.ms", "300"),
     ("group.initial.rebalance.delay.ms", "1000"),
-    (
-        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
-        "1000",
-    ),
 ];
 const SESSION_SETTINGS: [(&str, &str); 2] = [
     ("session.timeout.ms", "6000"),
