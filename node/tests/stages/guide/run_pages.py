@@ -7,13 +7,13 @@ Usage: run_pages.py PAGE...
 | `console` | Each `$ ` line is a command, followed by its output. `...` stands for any number of lines. |
 | `sh` | Commands that must succeed |
 | `diff` that begins with `# FILE` | An edit of that file |
-| Any other that begins with `# FILE` | That file |
+| Any other that begins with `# FILE` or `// FILE` | That file, relative to the shell's directory |
 
 A command whose output is a `ready` line is a server in another terminal: it runs until the next one starts.
 A comment such as `<!-- test: fails, numbers vary -->` above a block changes its check:
 
 - `skip`: the block builds or installs something, which the stage has done.
-- `fails`: its commands exit with status 1.
+- `fails`: its commands exit with status 1, or with 101 if they run `cargo test`.
 - `numbers vary`: any number matches. Durations and ids match anyway.
 - `compare A|B`: only the lines that begin with A or B must occur.
 """
@@ -28,9 +28,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
-BLOCK = re.compile(r"^(?:<!-- test: ([^\n]*) -->\n)?```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r"^(?:<!-- test: ([^\n]*) -->\n)?```(\w*)[\w,]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 OPTION = re.compile(r"skip|fails|numbers vary|compare .+")
-FILE_NAME = re.compile(r"# ([\w-]+\.\w+)\n")
+FILE_NAME = re.compile(r"(?:#|//) ([\w./-]+\.\w+)\n")
 # Bash reports a killed job during whichever command runs next.
 JOB_NOTICE = re.compile(r"^bash: line \d+: +\d+ Killed .*\n", re.MULTILINE)
 DURATION_OR_ID = re.compile(r"(?<= in )[\d.]+ ?s$|(?<![\w-])(?=[\w-]*[A-Z])(?=[\w-]*[a-z])[\w-]{22}(?![\w-])")
@@ -55,6 +55,9 @@ class Terminal:
             first_failure = "status=0; trap 'status=$((status ? status : $?))' ERR"
             print(f"{first_failure}; {{ {script}\n}} </dev/null >{output.name} 2>&1; echo $status", file=self._shell.stdin, flush=True)
             return int(self._shell.stdout.readline()), JOB_NOTICE.sub("", output.read())
+
+    def path(self, name: str) -> Path:
+        return Path(self.run("pwd")[1].rstrip("\n"), name)
 
     def serve(self, command: str) -> tuple[int, str]:
         if self._server:
@@ -94,7 +97,8 @@ def check_commands(block: Block, terminal: Terminal) -> Iterator[str]:
         command, expected = step.split("\n", 1)
         print(f"$ {command}", flush=True)
         status, output = terminal.serve(command) if expected.startswith("ready ") else terminal.run(command)
-        if status != int("fails" in block.options) or not matches(expected, output, block.options):
+        failure = 101 if "cargo test" in command else 1
+        if status != (failure if "fails" in block.options else 0) or not matches(expected, output, block.options):
             yield f"$ {command}\nexited with status {status} and printed:\n{output}The page has:\n{expected}"
 
 
@@ -115,9 +119,9 @@ def check(block: Block, terminal: Terminal) -> Iterator[str]:
         if status != 0:
             yield f"{block.text}exited with status {status} and printed:\n{output}"
     elif name and block.language == "diff":
-        apply_diff(Path(name[1]), block.text.splitlines(keepends=True)[1:])
+        apply_diff(terminal.path(name[1]), block.text.splitlines(keepends=True)[1:])
     elif name:
-        Path(name[1]).write_text(block.text)
+        terminal.path(name[1]).write_text(block.text)
 
 
 def main() -> None:
