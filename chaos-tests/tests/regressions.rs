@@ -218,3 +218,9 @@ fn late_acknowledgement_counts_in_the_epoch_that_committed_it() {
 fn election_without_a_result_writes_no_record() {
     drill::run(Family::Cluster, 0xf0, None).assert_ok();
 }
+
+/// A consumer's last commit is acknowledged after its revocation. The group then empties and expires before the consumer is back.
+#[test]
+fn commit_after_a_revocation_shows_no_later_membership() {
+    drill::run(Family::Single, 0x0136_1007, None).assert_ok();
+}

@@ -30,6 +30,8 @@ pub(crate) struct ShippedConsumer {
     machine: GroupConsumer,
     sockets: Sockets,
     tenure: u32,
+    /// The tenure of the last assignment. A commit belongs to it, even if it is acknowledged after the revocation.
+    assigned_tenure: u32,
     /// When the member last gained or released an assignment.
     changed_at: Instant,
     /// When each offset was first stored in this tenure: no commit of it was sent earlier.
@@ -86,6 +88,7 @@ impl ShippedConsumer {
             partition_refs,
             sockets,
             tenure: 0,
+            assigned_tenure: 0,
             changed_at: Instant::ORIGIN,
             stored: BTreeMap::new(),
             suspended: None,
@@ -131,6 +134,7 @@ impl ShippedConsumer {
                     .collect();
                 let sent = std::mem::replace(&mut self.changed_at, now.instant);
                 self.stored.clear();
+                self.assigned_tenure = tenure;
                 self.observe(GroupObservation::Owns {
                     tenure,
                     partition_refs: offsets.keys().copied().collect(),
@@ -172,6 +176,7 @@ impl ShippedConsumer {
                     self.stored.get(&(*partition_ref, *offset))
                 });
                 let sent = stored.max().copied().unwrap_or(Instant::ORIGIN);
+                let tenure = self.assigned_tenure;
                 self.observe(GroupObservation::Committed {
                     tenure,
                     sent,
