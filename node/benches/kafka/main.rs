@@ -44,7 +44,7 @@ use crate::{
     workloads::{DISK_SHARE, Flush, Load, Policy, WORKLOADS, Workload},
 };
 
-const WARM_UP_ROUNDS_MAX: usize = 8;
+const WARM_UP_ROUNDS_MAX: usize = 12;
 /// For each broker.
 const WARM_UP_SECONDS: usize = 6;
 const COMPILER_SHARE_MAX: f64 = 0.05;
