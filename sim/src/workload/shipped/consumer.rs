@@ -167,27 +167,7 @@ impl ShippedConsumer {
                 self.end_tenure(now);
                 self.machine.release();
             }
-            GroupEvent::Committed { offsets, .. } => {
-                let offsets: Offsets = offsets
-                    .iter()
-                    .map(|(named, offset)| (self.partition_refs[named], *offset))
-                    .collect();
-                let stored = offsets.iter().filter_map(|(partition_ref, offset)| {
-                    self.stored.get(&(*partition_ref, *offset))
-                });
-                let sent = stored.max().copied().unwrap_or(Instant::ORIGIN);
-                let tenure = self.assigned_tenure;
-                self.observe(GroupObservation::Committed {
-                    tenure,
-                    sent,
-                    offsets,
-                });
-                if self.commit_confirms_member {
-                    self.observe(GroupObservation::Confirmed { tenure, sent });
-                }
-                self.observations
-                    .push(Observation::Activity("shipped-commit"));
-            }
+            GroupEvent::Committed { offsets, .. } => self.on_committed(&offsets),
             GroupEvent::CommitFailed { error, .. } => self.observe(GroupObservation::Failed(error)),
             GroupEvent::Failed(error) => self.sockets.note(Note::Garbled {
                 what: format!("the shipped consumer failed: {error}"),
@@ -195,6 +175,28 @@ impl ShippedConsumer {
             GroupEvent::Closed => self.restart(now, self.leaves_for_ms.unwrap_or(0)),
             _ => {}
         }
+    }
+
+    fn on_committed(&mut self, offsets: &BTreeMap<TopicPartition, i64>) {
+        let offsets: Offsets = offsets
+            .iter()
+            .map(|(named, offset)| (self.partition_refs[named], *offset))
+            .collect();
+        let stored = offsets
+            .iter()
+            .filter_map(|(partition_ref, offset)| self.stored.get(&(*partition_ref, *offset)));
+        let sent = stored.max().copied().unwrap_or(Instant::ORIGIN);
+        let tenure = self.assigned_tenure;
+        self.observe(GroupObservation::Committed {
+            tenure,
+            sent,
+            offsets,
+        });
+        if self.commit_confirms_member {
+            self.observe(GroupObservation::Confirmed { tenure, sent });
+        }
+        self.observations
+            .push(Observation::Activity("shipped-commit"));
     }
 
     fn feed(&mut self, now: Now, input: ClientInput) {
