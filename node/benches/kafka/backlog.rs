@@ -37,7 +37,7 @@ pub(crate) fn compare(
     clusters: &[Cluster],
     workload: &Workload,
     batch_kib: usize,
-    report: &mut Report,
+    report: &Report,
 ) {
     // Every round appends to the same topics, because 1,000 partitions take longer to create and delete than to read.
     let create = |it: &Cluster| it.create_topic(workload.partitions, Flush::Never, &[]);

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Each word selects the workloads whose name contains it. `SEEDLOG_BENCH_ROUNDS` (default 4) and `SEEDLOG_BENCH_SECONDS` (default 10)
-//! set the effort. `SEEDLOG_BENCH_BASELINE` names an earlier `seedlog` binary to measure as well. It prints a Markdown table and writes `target/kafka-bench/chart.svg`.
+//! set the effort. `SEEDLOG_BENCH_BASELINE` names an earlier `seedlog` binary to measure as well. It prints a Markdown table.
 //!
 //! The workloads whose names start with `raw` use a load that costs almost nothing, even unoptimised. This measures another binary:
 //!
@@ -68,25 +68,22 @@ fn main() {
         .into_iter()
         .chain(baseline)
         .collect();
-    let mut report = Report::start(products.len() > 2);
+    let report = Report::start(products.len() > 2);
     let mut disk_rates = Vec::new();
     for workloads in selected.chunk_by(|a, b| a.brokers == b.brokers) {
         let start = |product| Cluster::start(product, workloads[0].brokers, &dir, "");
         let clusters: Vec<Cluster> = products.iter().map(start).collect();
         for workload in workloads {
             if let Load::Backlog { batch_kib } = workload.load {
-                backlog::compare(&clusters, workload, batch_kib, &mut report);
+                backlog::compare(&clusters, workload, batch_kib, &report);
             } else {
-                disk_rates.extend(compare(&clusters, workload, &dir, &mut report));
+                disk_rates.extend(compare(&clusters, workload, &dir, &report));
             }
         }
     }
     if !disk_rates.is_empty() {
         let rates = rounds::summary(disk_rates.into_iter());
         println!("\nThe disk alone: {rates} MB/s");
-    }
-    if !selected.is_empty() {
-        fs::write(dir.join("chart.svg"), report.chart()).unwrap();
     }
     run_scenarios(&products, &dir, is_selected);
     if words.iter().any(|word| word == "counts") {
@@ -153,7 +150,7 @@ fn warm_up(workload: &Workload, rounds_max: usize, mut measure: impl FnMut() -> 
 }
 
 /// Returns the MB/s of the disk alone in each round, if the workload is compared with that.
-fn compare(clusters: &[Cluster], workload: &Workload, dir: &Path, report: &mut Report) -> Vec<f64> {
+fn compare(clusters: &[Cluster], workload: &Workload, dir: &Path, report: &Report) -> Vec<f64> {
     let clusters = if workload.has_baseline {
         clusters
     } else {

@@ -1,15 +1,9 @@
-//! The table of results, and a chart of its throughput rows.
+//! The table of results.
 
-use crate::{
-    KAFKA,
-    sample::Sample,
-    workloads::{Metric, THROUGHPUT},
-};
+use crate::{KAFKA, sample::Sample, workloads::Metric};
 
-pub(crate) struct Report {
-    /// Label and medians of Seedlog and Kafka.
-    bars: Vec<(String, [f64; 2])>,
-}
+/// Shows that the table's head has been printed.
+pub(crate) struct Report(());
 
 impl Report {
     pub(crate) fn start(has_baseline: bool) -> Self {
@@ -20,13 +14,13 @@ impl Report {
         };
         println!("| Workload | Flush | Unit | Seedlog | Kafka | Ratio (range) |{names} JIT |");
         println!("| --- | --- | --- | ---: | ---: | ---: |{rules} ---: |");
-        Self { bars: Vec::new() }
+        Self(())
     }
 
     /// Prints Seedlog's median and, for each other side, its median, their ratio and the range of the ratios of single rounds.
     /// The last column shows how warm Kafka was.
     pub(crate) fn add(
-        &mut self,
+        &self,
         workload: &str,
         policy: &str,
         metric: &Metric,
@@ -63,39 +57,6 @@ impl Report {
         }
         let shares = sorted(sides[KAFKA].iter().map(|it| it.compiler_share));
         println!(" {:.0} % |", 100.0 * shares[shares.len() / 2]);
-        if metric.unit == THROUGHPUT.unit {
-            self.bars
-                .push((format!("{workload}, {policy}"), [ours, medians[1]]));
-        }
-    }
-
-    pub(crate) fn chart(&self) -> String {
-        const COLOURS: [&str; 2] = ["#1b7f5c", "#8a8f98"];
-        let longest = self
-            .bars
-            .iter()
-            .flat_map(|(_, values)| *values)
-            .fold(1.0, f64::max);
-        let (height, [ours, kafka]) = (44 + 34 * self.bars.len(), COLOURS);
-        let mut lines = vec![format!(
-            r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 {height}" font-family="sans-serif" font-size="12">
-<rect width="100%" height="100%" fill="white"/>
-<text x="270" y="22" font-weight="bold">MB/s of <tspan fill="{ours}">Seedlog</tspan> and <tspan fill="{kafka}">Kafka</tspan>; longer is better</text>"#
-        )];
-        for ((label, values), top) in self.bars.iter().zip((38..).step_by(34)) {
-            lines.push(format!(
-                r#"<text x="262" y="{}" text-anchor="end">{label}</text>"#,
-                top + 17
-            ));
-            for ((value, colour), y) in values.iter().zip(COLOURS).zip([top, top + 13]) {
-                let width = 400.0 * value / longest;
-                lines.push(format!(
-                    r#"<rect x="270" y="{y}" width="{width:.0}" height="12" fill="{colour}"/><text x="{:.0}" y="{}">{value:.0}</text>"#,
-                    274.0 + width, y + 10
-                ));
-            }
-        }
-        lines.join("\n") + "\n</svg>\n"
     }
 }
 
