@@ -1,9 +1,9 @@
 //! Tests which directories a replica starts on, discards or rejects.
 
-use super::{Make, Replica, config, position, snapshot_file, snapshot_id};
+use super::{Make, Replica, config, first_entries, position, snapshot_file, snapshot_id};
 use crate::{
     event::Event,
-    ids::{Epoch, NodeId},
+    ids::{Epoch, NodeId, Offset},
     log::tests::disk::Keep,
     logdir::BootstrapDenial,
     raft::{
@@ -38,6 +38,12 @@ impl Replica {
         self.put("quorum-state", state.encode().as_bytes());
     }
 
+    fn put_flushed_offset(&mut self, offset: Offset) {
+        let offset = offset.to_be_bytes();
+        let crc = crc32c::crc32c(&offset).to_be_bytes();
+        self.put("synced-mark", &[&offset[..], &crc].concat());
+    }
+
     fn corrupt_last_record(&mut self) {
         let path = self.files(".log").pop().unwrap();
         self.disk
@@ -58,6 +64,14 @@ impl Replica {
         let (mut replica, id) = (Self::follower(), snapshot_id(1, 20));
         replica.serve_snapshot(id, snapshot_file(id, &[1, 2, 3], &[]));
         replica.serve_record(20);
+        replica.kill()
+    }
+
+    /// Returns a stopped follower that has only an installed snapshot, which ends at offset 20.
+    fn without_segments() -> Self {
+        let (mut replica, id) = (Self::follower(), snapshot_id(1, 20));
+        replica.serve_snapshot(id, snapshot_file(id, &[1, 2, 3], &[]));
+        assert_eq!(replica.files(".log"), [""; 0]);
         replica.kill()
     }
 }
@@ -411,9 +425,7 @@ fn gap_between_the_snapshot_and_the_log_is_a_torn_tail_only_above_the_flushed_of
         let mut replica = Replica::installed();
         replica.remove(".checkpoint");
         replica.put_snapshot(snapshot_id(1, 10), &[1, 2, 3]);
-        let flushed = 10_i64.to_be_bytes();
-        let crc = crc32c::crc32c(&flushed).to_be_bytes();
-        replica.put("synced-mark", &[&flushed[..], &crc].concat());
+        replica.put_flushed_offset(10);
         change(&mut replica);
         let replica = replica.start();
         replica.assert_fails(words);
@@ -507,4 +519,75 @@ fn observer_of_a_sole_voter_starts_no_bootstrap() {
     let mut replica = Replica::new(config(&[2]));
     replica.raft.config.is_new_identity = true;
     assert!(!replica.start().events.contains(&RaftEvent::Bootstrapping));
+}
+
+/// No CRC covers the epoch of a batch. A voter that believed a raised one could win an election without the committed records.
+#[test]
+fn batch_that_contradicts_the_epoch_checkpoint_is_fatal_with_peers() {
+    for (voters, servers) in [
+        (&[1, 2, 3][..], vec![]),
+        (&[1], vec![NodeId(-2)]),
+        (&[], vec![NodeId(-2)]),
+    ] {
+        let mut replica = Replica::follower().kill();
+        replica.raft.config.voters = config(voters).voters;
+        replica.raft.peers.bootstrap_servers = servers;
+        replica.put_epoch(2);
+        replica.put_flushed_offset(4);
+        let path = replica.files(".log").pop().unwrap();
+        let last_batch = first_entries(&[1, 2, 3])[0].len();
+        replica.disk.tamper(&path, |bytes| {
+            bytes[last_batch + 12..last_batch + 16].copy_from_slice(&2_i32.to_be_bytes());
+        });
+
+        let replica = replica.start();
+        replica.assert_fails("fsynced data is corrupt");
+        assert!(replica.raft.is_corrupt(), "{voters:?}");
+    }
+}
+
+#[test]
+fn sole_voter_rebuilds_an_epoch_checkpoint_that_contradicts_its_batches() {
+    let mut replica = Replica::sole_voter().kill();
+    replica.put_flushed_offset(5);
+    replica.put("leader-epoch-checkpoint", b"0\n1\n2 0\n");
+
+    let replica = replica.start();
+    assert!(replica.raft.is_leader(), "{}", replica.fatal());
+    assert_eq!(replica.raft.high_watermark(), 6);
+    assert_eq!(replica.raft.log.end_of(Epoch(1)), Some((Epoch(1), 5)));
+}
+
+#[test]
+fn snapshot_without_a_segment_suffices_only_if_it_reaches_the_flushed_offset() {
+    let mut replica = Replica::without_segments();
+    replica.put_flushed_offset(20);
+    let replica = replica.start().forget();
+    assert_eq!(replica.raft.last_position(), position(1, 20));
+    assert_eq!(replica.raft.high_watermark(), 20);
+
+    let mut replica = Replica::without_segments();
+    replica.put_flushed_offset(21);
+    let replica = replica.start();
+    replica.assert_fails("00000000000000000020.log");
+    assert!(replica.raft.is_corrupt());
+}
+
+#[test]
+fn older_snapshot_stands_in_for_a_corrupt_one_only_if_segments_continue_it() {
+    let mut replica = Replica::follower().kill();
+    replica.put_snapshot(snapshot_id(1, 3), &[1, 2, 3]);
+    replica.put(&snapshot_id(1, 4).file_name(), b"torn");
+    let replica = replica.start().forget();
+    assert_eq!(replica.raft.last_position(), position(1, 4));
+    assert_eq!(replica.raft.high_watermark(), 3);
+
+    let mut replica = Replica::without_segments();
+    // An installation lowers the flushed offset, so only the snapshot's name shows how far the replica was.
+    replica.put_flushed_offset(0);
+    replica.put_snapshot(snapshot_id(1, 3), &[1, 2, 3]);
+    replica.put(&snapshot_id(1, 20).file_name(), b"torn");
+    replica
+        .start()
+        .assert_fails("no older snapshot reaches the log start offset 20");
 }
