@@ -224,3 +224,9 @@ fn election_without_a_result_writes_no_record() {
 fn commit_after_a_revocation_shows_no_later_membership() {
     drill::run(Family::Single, 0x0136_1007, None).assert_ok();
 }
+
+/// The disk fills just as retention deletes all segments, so the producer snapshot finds no space.
+#[test]
+fn deletion_on_a_full_disk_keeps_the_producer_state() {
+    drill::run(Family::Single, 0x0136_1218, None).assert_ok();
+}

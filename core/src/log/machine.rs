@@ -407,6 +407,7 @@ impl Log {
                 segments: &self.segments,
                 is_compacted: self.may_have_gaps(),
                 writes_checksums: self.integrity.writes_checksums,
+                now: cx.now.instant,
                 now_ms: cx.now.wall.as_millis(),
                 planted: cx.planted,
             },

@@ -106,7 +106,11 @@ impl Log {
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let deletion = self.segments().deletion_deadline();
-        earliest!(deletion, self.cleaner().deadline())
+        earliest!(
+            deletion,
+            self.producer_state().deadline(),
+            self.cleaner().deadline()
+        )
     }
 
     /// Returns the idempotent producers as of the log end.

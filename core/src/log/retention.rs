@@ -47,8 +47,13 @@ impl Log {
         self.unlink_to(cx, self.dir().parent().join(&name));
     }
 
-    /// Runs the deletions and cleaner steps that are due.
+    /// Runs the snapshots, deletions and cleaner steps that are due.
     pub fn on_timeout(&mut self, cx: &mut LogContext<'_>) {
+        let now = cx.now.instant;
+        if self.writer(cx).producers.on_timeout(now) {
+            self.poll_producers(cx);
+        }
+
         let mut w = self.writer(cx);
         w.segments
             .run_due_deletions(&mut w.env, w.durability, w.producers);

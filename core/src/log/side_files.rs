@@ -14,6 +14,7 @@ use crate::{
         AtomicFile, Completion, DirEntry, FaultKind, FileOp, FilePath, OpId, Owner, StorageFault,
         StorageQueue,
     },
+    time::Instant,
 };
 
 /// Those components, borrowed for one step.
@@ -33,6 +34,7 @@ pub(super) struct Io<'a> {
     pub(super) segments: &'a Segments,
     pub(super) is_compacted: bool,
     pub(super) writes_checksums: bool,
+    pub(super) now: Instant,
     pub(super) now_ms: i64,
     pub(super) planted: PlantedSet,
     pub(super) events: &'a mut Vec<LogEvent>,

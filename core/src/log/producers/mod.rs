@@ -29,6 +29,7 @@ use crate::{
     ids::Offset,
     planted::{Planted, PlantedSet},
     storage::{Completion, DirEntry, FileId, FilePath, OpId, ReadFile, ReadProgress, StorageFault},
+    time::Instant,
 };
 pub(crate) use aborted::AbortedTxn;
 use aborted::{AbortedIndex, Digest, IndexFile};
@@ -103,7 +104,9 @@ impl Producers {
 
     /// Returns whether the first snapshot that covers the records below `offset` is still being written.
     pub(super) fn needs_records_below(&self, offset: Offset) -> bool {
-        self.store.pending() >= Some(offset) && self.store.latest() < Some(offset)
+        self.store.pending() >= Some(offset)
+            && self.store.latest() < Some(offset)
+            && self.store.is_worth_awaiting()
     }
 
     pub(super) fn on_listing(&mut self, listing: &[DirEntry]) {
@@ -178,8 +181,9 @@ impl Producers {
         }
         self.table.unstable.roll_back(end);
         self.aborted.retain(0, end);
+        // A deletion may be waiting for that snapshot.
         if self.store.cancel_above(end) {
-            self.bytes_since_snapshot += CHECKPOINT_BYTES_MIN;
+            self.queue_snapshot(end);
         }
     }
 
@@ -281,6 +285,15 @@ impl Producers {
         self.store.cancel_above(end);
     }
 
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.store.deadline()
+    }
+
+    /// Returns whether a snapshot is due again.
+    pub(super) fn on_timeout(&mut self, now: Instant) -> bool {
+        self.store.on_timeout(now)
+    }
+
     /// Submits the file operations that are due.
     pub(super) fn poll(&mut self, io: &mut Io<'_>, readable_end: Offset) {
         while self
@@ -300,6 +313,11 @@ impl Producers {
             && self.store.is_idle()
         {
             let first = io.segments.first().map_or(end, |segment| segment.base);
+            // Only a snapshot that waits for space may know the producers of the deleted segments.
+            let has_deleted_batches = self.store.first_offset().is_some_and(|it| it < first);
+            if has_deleted_batches && self.deadline().is_some() && self.needs_records_below(first) {
+                return;
+            }
             match self.store.latest().filter(|offset| *offset >= first) {
                 Some(offset) => {
                     let path = snapshot_path(io.dir, offset);

@@ -14,13 +14,21 @@ use crate::{
         segment::{Segment, parse_name},
         side_files::{Failure, Io, Written},
     },
-    storage::{AtomicFile, Completion, DirEntry, FaultKind, FileId, FileOp, FilePath, OpId},
+    storage::{
+        AtomicFile, Completion, DirEntry, FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, FilePath,
+        OpId,
+    },
+    time::Instant,
 };
 
 pub(super) const SNAPSHOT: &str = ".snapshot";
 pub(super) const MARKER: &str = ".producers";
 pub(super) const INDEX: &str = ".txnindex";
 const TEMPORARY: &str = "producer-snapshot.tmp";
+
+/// A snapshot may be larger than the disk reserve, so that only a deletion can make room for it. Nothing waits for it after this
+/// many attempts.
+const AWAITED_ATTEMPTS_MAX: u32 = 60;
 
 pub(super) fn snapshot_path(dir: &FilePath, offset: Offset) -> FilePath {
     dir.join(&format!("{offset:020}{SNAPSHOT}"))
@@ -30,12 +38,13 @@ pub(super) fn index_path(dir: &FilePath, base: Offset) -> FilePath {
     dir.join(&format!("{base:020}{INDEX}"))
 }
 
+/// A snapshot and an index keep their content, for another attempt if the disk is full.
 #[derive(Debug)]
 enum Task {
-    Index(Digest, AtomicFile),
-    RemoveIndex(OpId),
+    Index(Digest, Bytes, AtomicFile),
+    RemoveUnused(OpId),
     Marker(Offset, AtomicFile),
-    Snapshot(Offset, AtomicFile),
+    Snapshot(Offset, Bytes, AtomicFile),
     Remove(Offset, OpId),
     SyncDir(OpId),
 }
@@ -57,6 +66,11 @@ pub(super) struct SnapshotStore {
     queued: Option<(Offset, Bytes)>,
     /// The index files that must be durable before the queued snapshot.
     queued_indexes: Vec<(Digest, Bytes)>,
+    /// The queued snapshot has found the disk full, and waits until then. It cannot be skipped, since a deletion or a compaction
+    /// may be about to remove the batches that it stands for.
+    retry_at: Option<Instant>,
+    /// How often the disk was full since the last durable snapshot.
+    failed_attempts: u32,
     /// The index files on disk, with their content if it is known.
     indexes: BTreeMap<Offset, Option<Digest>>,
     indexes_to_remove: Vec<Offset>,
@@ -108,6 +122,7 @@ impl SnapshotStore {
     /// Queues a snapshot, replacing one that has not started.
     pub(super) fn queue(&mut self, offset: Offset, content: Bytes, aborted: &AbortedIndex) {
         self.queued = Some((offset, content));
+        self.retry_at = None;
         let changed = aborted
             .files()
             .iter()
@@ -171,7 +186,7 @@ impl SnapshotStore {
 
     fn writing(&self) -> Option<Offset> {
         match self.task.as_deref() {
-            Some(Task::Snapshot(offset, _)) => Some(*offset),
+            Some(Task::Snapshot(offset, ..)) => Some(*offset),
             _ => None,
         }
     }
@@ -194,11 +209,35 @@ impl SnapshotStore {
 
     pub(super) fn awaits(&self, id: OpId) -> bool {
         self.task.as_deref().is_some_and(|task| match task {
-            Task::Marker(_, file) | Task::Snapshot(_, file) | Task::Index(_, file) => {
+            Task::Marker(_, file) | Task::Snapshot(.., file) | Task::Index(.., file) => {
                 file.awaits(id)
             }
-            Task::Remove(_, op) | Task::RemoveIndex(op) | Task::SyncDir(op) => *op == id,
+            Task::Remove(_, op) | Task::RemoveUnused(op) | Task::SyncDir(op) => *op == id,
         })
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    /// Returns whether the pause after a full disk has just ended.
+    pub(super) fn on_timeout(&mut self, now: Instant) -> bool {
+        self.retry_at.take_if(|at| *at <= now).is_some()
+    }
+
+    pub(super) const fn is_worth_awaiting(&self) -> bool {
+        self.failed_attempts < AWAITED_ATTEMPTS_MAX
+    }
+
+    /// Schedules another attempt, and frees the space that this one took.
+    fn pause(&mut self, io: &mut Io<'_>) {
+        let retry_at = io.now.plus_millis(FULL_DISK_PAUSE_MS);
+        self.retry_at = self.queued.as_ref().map(|_| retry_at);
+        self.failed_attempts = self.failed_attempts.saturating_add(1);
+
+        let path = io.dir.join(TEMPORARY);
+        let removal = io.submit(FileOp::Remove { path });
+        self.task = Some(Box::new(Task::RemoveUnused(removal)));
     }
 
     /// Starts the next task unless one is running.
@@ -220,7 +259,9 @@ impl SnapshotStore {
             Task::SyncDir(io.submit(FileOp::Sync { files, dirs }))
         } else if let Some(base) = self.indexes_to_remove.pop() {
             let path = index_path(io.dir, base);
-            Task::RemoveIndex(io.submit(FileOp::Remove { path }))
+            Task::RemoveUnused(io.submit(FileOp::Remove { path }))
+        } else if self.retry_at.is_some() {
+            return;
         } else if self.pending().is_some_and(|offset| offset <= readable_end)
             && let Some((digest, content)) = self.queued_indexes.pop()
         {
@@ -228,20 +269,22 @@ impl SnapshotStore {
             self.indexes.insert(digest.base, None);
             Task::Index(
                 digest,
+                content.clone(),
                 AtomicFile::start_under(io.storage, io.owner, path, temporary, content),
             )
         } else if let Some((offset, content)) =
             self.queued.take_if(|(offset, _)| *offset <= readable_end)
         {
             let (path, temporary) = (snapshot_path(io.dir, offset), io.dir.join(TEMPORARY));
-            let content = if io.writes_checksums {
+            let stored = if io.writes_checksums {
                 snapshot::with_offset(&content, offset)
             } else {
-                content
+                content.clone()
             };
             Task::Snapshot(
                 offset,
-                AtomicFile::start_under(io.storage, io.owner, path, temporary, content),
+                content,
+                AtomicFile::start_under(io.storage, io.owner, path, temporary, stored),
             )
         } else {
             return;
@@ -261,26 +304,39 @@ impl SnapshotStore {
                 Written::Durable => self.marker = Some(*offset),
                 Written::NoSpace => self.marker_failed = true,
             },
-            Task::Snapshot(offset, file) => match io.advance(file, completion)? {
+            Task::Snapshot(offset, content, file) => match io.advance(file, completion)? {
                 Written::Pending => self.task = Some(task),
-                Written::Durable if !self.to_remove.contains(offset) => {
+                Written::Durable | Written::NoSpace if self.to_remove.contains(offset) => {}
+                Written::Durable => {
                     self.snapshots.insert(*offset);
+                    self.failed_attempts = 0;
                     self.prune(io.segments);
                 }
-                // A skipped snapshot costs a longer replay.
-                Written::Durable | Written::NoSpace => {}
+                Written::NoSpace => {
+                    self.queued
+                        .get_or_insert_with(|| (*offset, content.clone()));
+                    self.pause(io);
+                }
             },
-            Task::Index(digest, file) => match io.advance(file, completion)? {
+            Task::Index(digest, content, file) => match io.advance(file, completion)? {
                 Written::Pending => self.task = Some(task),
                 Written::Durable => {
                     self.indexes
                         .entry(digest.base)
                         .and_modify(|known| *known = Some(*digest));
                 }
-                Written::NoSpace => self.queued = None,
+                Written::NoSpace => {
+                    // A later snapshot may have dropped the file, or queued a longer version of it.
+                    let is_replaced =
+                        (self.queued_indexes.iter()).any(|(it, _)| it.base == digest.base);
+                    if self.indexes.contains_key(&digest.base) && !is_replaced {
+                        self.queued_indexes.push((*digest, content.clone()));
+                    }
+                    self.pause(io);
+                }
             },
-            // A leftover file is harmless: it is only used if a snapshot lists its digest.
-            Task::RemoveIndex(_) => {}
+            // A leftover file is harmless: an index is only used if a snapshot lists its digest.
+            Task::RemoveUnused(_) => {}
             Task::Remove(offset, _) => {
                 if let Err(fault) = completion.result
                     && fault.kind != FaultKind::NotFound
@@ -299,11 +355,12 @@ impl SnapshotStore {
 
     /// Abandons the running task and returns its open file.
     pub(super) fn abandon(&mut self) -> Option<FileId> {
+        self.retry_at = None;
         match *self.task.take()? {
-            Task::Marker(_, file) | Task::Snapshot(_, file) | Task::Index(_, file) => {
+            Task::Marker(_, file) | Task::Snapshot(.., file) | Task::Index(.., file) => {
                 file.open_file()
             }
-            Task::Remove(..) | Task::RemoveIndex(_) | Task::SyncDir(_) => None,
+            Task::Remove(..) | Task::RemoveUnused(_) | Task::SyncDir(_) => None,
         }
     }
 }

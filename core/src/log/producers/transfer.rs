@@ -38,7 +38,8 @@ impl Log {
     }
 
     pub(crate) fn has_saved_producers(&self) -> bool {
-        self.producer_state().store.is_idle()
+        let store = &self.producer_state().store;
+        store.is_idle() && store.deadline().is_none()
     }
 
     /// Takes the leader's state of the batches below this log's start. The later ones will be fetched, and a batch that they have

@@ -297,7 +297,7 @@ fn state_of_one_producer_does_not_grow_with_its_appends() {
 }
 
 #[test]
-fn snapshot_that_includes_a_failed_write_is_replaced_at_the_next_checkpoint() {
+fn snapshot_that_includes_a_failed_write_is_replaced() {
     // The roll at 3 takes a snapshot.
     for (failed, expected) in [(2, [1, 2]), (3, [1, 3])] {
         let mut host = written(250, &[idempotent(1, 0)]);
@@ -312,7 +312,6 @@ fn snapshot_that_includes_a_failed_write_is_replaced_at_the_next_checkpoint() {
         }
         fail(&mut host, &write, FaultKind::NoSpace);
         trace(&mut host);
-        checkpoint(&mut host);
         assert_eq!(snapshots(&host), expected);
         let expected = windows(&host);
         assert_eq!(windows(&crashed(&host, Keep::All)), expected);
@@ -335,12 +334,78 @@ fn index_and_snapshot_wait_for_the_write_of_their_marker() {
 }
 
 #[test]
-fn snapshot_is_skipped_if_its_index_finds_no_space() {
+fn snapshot_waits_while_its_index_finds_no_space() {
     let mut host = written(100, &[transactional(1), abort(1)]);
     host.fail = Some((|op| names(op, ".txnindex"), FaultKind::NoSpace));
     host.append(&batch(0)).unwrap();
     host.flush_all();
     assert_eq!(snapshots(&host), [1]);
+
+    end_pause(&mut host);
+    assert_eq!(snapshots(&host), [1, 2]);
+    assert_eq!(file_offsets(&host, ".txnindex"), [1]);
+}
+
+fn end_pause(host: &mut Host) {
+    host.now.instant = host.log.deadline().unwrap();
+    call(host, |log, cx| log.on_timeout(cx));
+    trace(host);
+}
+
+/// Returns a log whose deletion of the segments below 4 waits for a snapshot that has found the disk full.
+fn deleting_on_a_full_disk() -> Host {
+    let (disk, hint) = without_snapshots(three_aborts(), 2);
+    let mut host = Host::opened(disk, config(100), hint);
+    call(&mut host, |log, cx| {
+        log.delete_before(cx, 4, StartReason::DeleteRecords)
+    });
+    let snapshot = hold(&mut host, |op| names(op, ".snapshot"));
+    fail(&mut host, &snapshot, FaultKind::NoSpace);
+    trace(&mut host);
+    host
+}
+
+#[test]
+fn deletion_on_a_full_disk_forgets_no_producer() {
+    let mut host = deleting_on_a_full_disk();
+    assert_eq!(windows(&crashed(&host, Keep::All)), windows(&host));
+
+    end_pause(&mut host);
+    assert_eq!(file_offsets(&host, ".log"), [4, 5, 6]);
+    assert_eq!(windows(&crashed(&host, Keep::None)), windows(&host));
+}
+
+#[test]
+fn deletion_makes_room_for_a_snapshot_that_found_none_for_a_minute() {
+    let mut host = deleting_on_a_full_disk();
+    for _ in 1..60 {
+        assert_eq!(file_offsets(&host, ".log").len(), 7);
+        host.now.instant = host.log.deadline().unwrap();
+        call(&mut host, |log, cx| log.on_timeout(cx));
+        let snapshot = hold(&mut host, |op| names(op, ".snapshot"));
+        fail(&mut host, &snapshot, FaultKind::NoSpace);
+        trace(&mut host);
+    }
+    assert_eq!(file_offsets(&host, ".log"), [4, 5, 6]);
+    assert!(host.files().keys().all(|name| !name.ends_with(".tmp")));
+
+    end_pause(&mut host);
+    assert_eq!(windows(&crashed(&host, Keep::None)), windows(&host));
+}
+
+#[test]
+fn truncation_on_a_full_disk_waits_for_the_producers_of_deleted_segments() {
+    let mut host = deleting_on_a_full_disk();
+    let expected = windows(&host);
+    submit(&mut host, &batch(0), 1);
+    let snapshot = hold(&mut host, |op| names(op, ".snapshot"));
+    fail(&mut host, &snapshot, FaultKind::NoSpace);
+    call(&mut host, |log, cx| log.truncate_to(cx, 7));
+    trace(&mut host);
+
+    end_pause(&mut host);
+    assert!(host.log.is_appendable());
+    assert_eq!(windows(&host), expected);
 }
 
 #[test]
