@@ -151,11 +151,6 @@ fn warm_up(workload: &Workload, rounds_max: usize, mut measure: impl FnMut() -> 
 
 /// Returns the MB/s of the disk alone in each round, if the workload is compared with that.
 fn compare(clusters: &[Cluster], workload: &Workload, dir: &Path, report: &Report) -> Vec<f64> {
-    let clusters = if workload.has_baseline {
-        clusters
-    } else {
-        &clusters[..=KAFKA]
-    };
     let subjects_of = |policy: &Policy| -> Vec<(usize, Flush)> {
         let flush = |side| policy.flush[usize::from(side == KAFKA)];
         (0..clusters.len())

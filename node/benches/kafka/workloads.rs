@@ -90,8 +90,6 @@ pub(crate) struct Workload {
     pub(crate) brokers: i16,
     pub(crate) partitions: i32,
     pub(crate) uses_tls: bool,
-    /// Whether the released binaries can run it.
-    pub(crate) has_baseline: bool,
     /// Flags of the load generator.
     pub(crate) flags: &'static [&'static str],
     /// Flags that send more requests of the same kind, if the workload has too few to warm a JVM.
@@ -106,7 +104,6 @@ pub(crate) const BASE: Workload = Workload {
     brokers: 1,
     partitions: 6,
     uses_tls: false,
-    has_baseline: true,
     flags: &[],
     warm_up_flags: None,
     policies: &[DEFAULTS],
@@ -217,7 +214,6 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     THREE_CONSUMERS,
     Workload {
         name: "Accept in a share group",
-        has_baseline: false,
         flags: &["-mode=share", "-size=100"],
         metrics: &[THROUGHPUT, CPU_PER_RECORD],
         ..BASE

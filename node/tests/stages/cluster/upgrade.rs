@@ -156,6 +156,14 @@ fn rolling_upgrade(setting: &Setting) -> String {
             (1..=3).for_each(|id| restart(trio, load, id, &new));
         },
     );
+    run.round("kill -9 of one node, then its rollback", |trio, load| {
+        trio.kill(&[3]);
+        load.await_acks(20);
+        trio.install(3, &old);
+        trio.start(&[3]);
+        load.await_acks(20);
+        restart(trio, load, 3, &new);
+    });
     run.round("rollback of one node, then kill -9", |trio, load| {
         restart(trio, load, 2, &old);
         trio.kill(&[2]);
