@@ -161,7 +161,7 @@ fn rolling_upgrade(setting: &Setting) -> String {
         load.await_acks(20);
         trio.install(3, &old);
         trio.start(&[3]);
-        load.await_acks(20);
+        trio.await_in_sync();
         restart(trio, load, 3, &new);
     });
     run.round("rollback of one node, then kill -9", |trio, load| {
