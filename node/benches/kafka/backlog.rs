@@ -26,6 +26,8 @@ const WARM_UP_BYTES: usize = 270_000_000;
 const WARM_UP_ROUNDS_MAX: usize = 24;
 /// For each of the two fetch sizes.
 const WARM_UP_TIME: Duration = Duration::from_secs(1);
+/// A virtual machine reuses just-freed pages much faster than others, until its host takes them back. A real backlog finds none.
+const EVICTION_AGE: Duration = Duration::from_secs(5);
 /// With Java's sizes, a backlog takes too few requests to warm a JVM.
 const SMALL_FETCHES: FetchLimits = FetchLimits {
     max_bytes: 512 << 10,
@@ -59,6 +61,8 @@ pub(crate) fn compare(
         order.iter_mut().for_each(|side| side.write(&batch, bytes));
         order.iter_mut().for_each(|side| side.read_cached());
         if !workload.uses_tls {
+            order.iter().for_each(|side| side.segments().evict());
+            thread::sleep(EVICTION_AGE);
             order.iter_mut().for_each(|side| side.read_cold());
         }
         order.reverse();
@@ -134,8 +138,6 @@ impl<'a> Side<'a> {
     }
 
     fn read_cold(&mut self) {
-        self.await_age();
-        self.segments().evict();
         let sample = self.read("cold");
         self.cold.push(sample);
     }
