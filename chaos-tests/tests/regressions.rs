@@ -230,3 +230,11 @@ fn commit_after_a_revocation_shows_no_later_membership() {
 fn deletion_on_a_full_disk_keeps_the_producer_state() {
     drill::run(Family::Single, 0x0136_1218, None).assert_ok();
 }
+
+/// A follower restarts its log after remote records, with a stale ISR or while it still removes its old snapshots.
+#[test]
+fn restarted_follower_of_a_tiered_topic_gets_the_producer_state() {
+    for seed in [0x7a, 0xf0_c575_0005] {
+        drill::run(Family::Cluster, seed, None).assert_ok();
+    }
+}

@@ -180,6 +180,8 @@ pub(super) struct Following {
     pub(super) is_trusted: bool,
     /// The leader has sent its producer state since the last truncation.
     pub(super) has_producers: bool,
+    /// This replica has truncated its log in this epoch.
+    pub(super) has_truncated: bool,
     /// The next pause if the leader does not know of this epoch yet.
     early_pause_ms: u64,
     /// The leader's removal state when this replica began to fetch from an empty log.
@@ -198,6 +200,7 @@ impl Following {
             restart: Vec::new(),
             is_trusted: false,
             has_producers: false,
+            has_truncated: false,
             early_pause_ms: 10,
             initial_removals: None,
             reported: None,

@@ -262,6 +262,7 @@ impl Partition {
         // The removal of a producer snapshot makes a restart inside a batch fail, so the retry must not fetch another one. Such
         // a start has no remote records below it.
         following.has_producers = !restart.is_empty();
+        following.has_truncated = true;
         let old_start = self.log_start_checkpoint();
         if !restart.is_empty() {
             self.restart_with(log, truncation.to, restart);

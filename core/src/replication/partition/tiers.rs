@@ -340,20 +340,24 @@ impl Partition {
         if following.stage == Stage::SavingProducers && local.has_saved_producers() {
             following.stage = Stage::Fetching;
         }
-        match following.stage {
-            Stage::Fetching if following.retry_at.is_some() => {}
-            Stage::Fetching if following.leader == assignment.local => {
+        if following.stage != Stage::Fetching {
+            return;
+        }
+
+        if following.leader == assignment.local {
+            if following.retry_at.is_none() {
                 self.role = Role::Idle;
                 self.take_role(log, effects);
             }
-            Stage::Fetching
-                if !following.has_producers
-                    && local.needs_producers()
-                    && !assignment.isr.contains(&assignment.local) =>
-            {
-                following.stage = Stage::LeaderStart
-            }
-            _ => {}
+            return;
+        }
+
+        // The first fetched record ends the chance to import, so this does not wait for a pause to end. Nor does it trust the ISR
+        // after a truncation, since this broker may not know yet that it has left it.
+        let may_lack_producers =
+            following.has_truncated || !assignment.isr.contains(&assignment.local);
+        if may_lack_producers && !following.has_producers && local.needs_producers() {
+            following.stage = Stage::LeaderStart;
         }
     }
 

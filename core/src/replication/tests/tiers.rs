@@ -187,7 +187,8 @@ fn tiered_follower_takes_the_producers_again_after_each_restart_of_its_log() {
     follower.respond_with_offset(8);
     follower.finish_truncation();
     assert_eq!(follower.partition().log().start(), 8);
-    follower.position = super::following::settle(&mut follower.broker, &mut follower.disk);
-    let query = follower.fall_out_of_range();
+    while !follower.broker.waiting.is_empty() {
+        follower.broker.storage_step(0, &mut follower.disk);
+    }
     assert!(follower.offer_producers(query, 8));
 }

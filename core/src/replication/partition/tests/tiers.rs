@@ -275,6 +275,35 @@ fn follower_imports_producers_only_while_its_log_accepts_appends() {
     }
 }
 
+/// Returns a follower that is restarting its log at 9, and has yet to remove its old segments.
+fn restarting_at_9(isr: &[i32]) -> Replica {
+    let mut follower = Replica::follower(4);
+    follower.set_tiers(Some(true), 0, &[]);
+    follower.elect(2, isr);
+    follower.fall_behind(9);
+    follower.step(Partition::truncate);
+    follower.step(Partition::start_is_durable);
+    follower
+}
+
+#[test]
+fn restarted_follower_asks_for_the_producers_although_it_seems_in_sync() {
+    let mut follower = restarting_at_9(&[1, 2]);
+    follower.run();
+    assert_eq!(follower.query().which, LeaderOffset::Start);
+}
+
+#[test]
+fn follower_that_could_not_import_the_producers_asks_again_before_it_fetches() {
+    let mut follower = restarting_at_9(&[2]);
+    follower.respond_with_offset(Ok(9));
+    follower.run();
+
+    // The fetcher may see the end of the pause before the partition's timer does.
+    follower.ms += 60_000;
+    assert_eq!(follower.query().which, LeaderOffset::Start);
+}
+
 #[test]
 fn follower_that_has_imported_the_producers_leads_without_awaiting_them() {
     let (mut follower, producers) = (Replica::follower(4), exported_producers());
