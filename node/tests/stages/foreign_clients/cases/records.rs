@@ -82,10 +82,9 @@ pub(super) fn wild_timestamps(suite: &mut Suite) -> Verdict {
         }
         let topic = format!("wild.{}", client.name());
         suite.topic(&topic, 1, &configs);
-        // franz-go's timestamps end in 2262; the other clients except Java treat 0 as unset.
+        // The clients other than Java treat 0 as unset.
         let times = match client.name() {
             "java" => times.as_slice(),
-            "franz-go" => &times[..5],
             _ => &times[..6],
         };
         let records = send_wild(client, &topic, times)?;
@@ -98,15 +97,7 @@ pub(super) fn wild_timestamps(suite: &mut Suite) -> Verdict {
                 let got = client
                     .consume(&Consume::of(topic, 0, Start::Beginning, records.len()))
                     .map_err(|e| e.message)?;
-                let mut wanted = records.clone();
-                if client.name() == "franz-go" {
-                    // Allows for franz-go's handling of timestamps after 2262.
-                    let late = wanted
-                        .iter_mut()
-                        .filter(|record| record.timestamp == Some(i64::MAX / 2));
-                    late.for_each(|record| record.timestamp = Some(-1));
-                }
-                same(&wanted, &got)?;
+                same(records, &got)?;
                 let found = client
                     .offset_for_time(topic, 0, now + day)
                     .map_err(|e| e.message)?;
