@@ -168,8 +168,12 @@ impl TailBudget {
 
     /// Returns whether appends have exceeded the cached rate for more than a short burst.
     pub(crate) fn is_fast(&self, now: Instant) -> bool {
-        self.burst.0 > Capacity::CachedBurstBytes.size(self.planted)
-            && now < self.burst.1.plus_millis(AGE_MAX_MS / 2)
+        let is_fast = self.burst.0 > Capacity::CachedBurstBytes.size(self.planted)
+            && now < self.burst.1.plus_millis(AGE_MAX_MS / 2);
+        if is_fast {
+            Capacity::CachedBurstBytes.mark_full(self.planted);
+        }
+        is_fast
     }
 }
 
