@@ -1,8 +1,10 @@
 //! Clients of different speeds compete for one broker's memory and caches. A full broker may be slow, and nothing else.
 //!
 //! Writers fill a topic, and readers read it. Some readers start over until the last one has finished, and some clients stop in
-//! the middle of a frame. Under faults the crowd is only load; in the healed cluster its expectations are checked.
+//! the middle of a frame. Under faults the crowd is only load; in the healed cluster its expectations are checked, and admin
+//! clients follow the readers.
 
+mod describing;
 mod reading;
 mod writing;
 
@@ -114,6 +116,9 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     join_all(tasks).await?;
     let downloaded = auditor.plan.downloaded.get() - downloaded_before;
     reading::seek_by_time(crowd).await?;
+    if crowd.is_healed {
+        describing::run(crowd, &mut auditor.stream).await?;
+    }
 
     let delivered = crowd.delivered_bytes.get();
     let unread = stalled * (PARTITION_BYTES as u64) * crowd.partitions as u64;
