@@ -166,7 +166,7 @@ fn segment_of_many_chunks_is_freed_for_one_download_while_some_requests_fail() {
     site.configure("seedlog.remote.upload.max.wait.ms=100");
     // A fetch whose download fails may wait this long.
     site.unset("remote.fetch.max.wait.ms");
-    let (_process, nodes) = (site.start(), Nodes(vec![&site]));
+    let (process, nodes) = (site.start(), Nodes(vec![&site]));
     nodes.run(&format!("topic create orders --config {TIERED}"));
     let orders = Topic {
         name: "orders",
@@ -182,6 +182,13 @@ fn segment_of_many_chunks_is_freed_for_one_download_while_some_requests_fail() {
         panic!("one segment");
     };
     let bytes = usize::try_from(bytes).unwrap();
+
+    // The periodic task repeats a check whose checkpoint is not durable yet, so its interval must now outlast the check and an fsync.
+    assert!(process.stop().success());
+    site.configure("remote.log.manager.task.interval.ms=5000");
+    site.unset("seedlog.remote.upload.max.wait.ms");
+    let _process = site.start();
+    nodes.await_healthy(&[]);
 
     s3.state().slow_downs = SlowDowns::Every(30);
     let before = s3.state().downloaded;
