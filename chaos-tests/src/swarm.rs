@@ -105,9 +105,9 @@ impl Family {
 }
 
 /// File and name of the test that replays a seed of the swarm of one broker.
-pub const TEST: (&str, &str) = ("swarm", "swarm_holds_every_promise");
+pub const TEST: (&str, &str) = ("swarm", "swarm_holds_every_guarantee");
 /// File and name of the test that replays a seed of the swarm of several brokers.
-pub const CLUSTER_TEST: (&str, &str) = ("cluster_swarm", "cluster_swarm_holds_every_promise");
+pub const CLUSTER_TEST: (&str, &str) = ("cluster_swarm", "cluster_swarm_holds_every_guarantee");
 
 /// Draws the scenario of a seed with three to five brokers.
 #[must_use]

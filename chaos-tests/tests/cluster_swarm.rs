@@ -3,7 +3,7 @@
 use seedlog_chaos_tests::{
     capsule::Capsule,
     drill, seeds,
-    swarm::Family,
+    swarm::{CLUSTER_TEST, Family},
     sweep::{BUSY, Busy, Sweep},
 };
 use seedlog_sim::{plan::Fault, report::Report};
@@ -34,6 +34,13 @@ fn cluster_swarm_holds_every_guarantee() {
         assert!(sweep.effective(kind) > 0, "no {kind}: {sweep}");
     }
     assert!(sweep.moved() > 0, "leaders change: {sweep}");
+}
+
+/// A command with another name would run no test, and pass.
+#[test]
+fn replay_command_names_the_test_of_the_swarm() {
+    let test = std::any::type_name_of_val(&cluster_swarm_holds_every_guarantee);
+    assert_eq!(test.split_once("::"), Some(CLUSTER_TEST));
 }
 
 /// A partition stays offline if the last member of its ISR never returns, as in seed 0xf. Any other idle run stays idle.

@@ -2,7 +2,7 @@
 
 use seedlog_chaos_tests::{
     drill, seeds,
-    swarm::Family,
+    swarm::{Family, TEST},
     sweep::{BUSY, Busy, Sweep},
 };
 use seedlog_core::planted::PlantedSet;
@@ -44,6 +44,13 @@ fn swarm_holds_every_guarantee() {
     ] {
         assert!(sweep.effective(kind) > 0, "no {kind}: {sweep}");
     }
+}
+
+/// A command with another name would run no test, and pass.
+#[test]
+fn replay_command_names_the_test_of_the_swarm() {
+    let test = std::any::type_name_of_val(&swarm_holds_every_guarantee);
+    assert_eq!(test.split_once("::"), Some(TEST));
 }
 
 /// A new syncer listed the stored groups while their partition had no leader, and the source did not list the group either.
